@@ -29,7 +29,7 @@ func (p InProcess) suffers(fault string, _ Work) string {
 		if p.Driver.Features.DiskFaults {
 			return ""
 		}
-		return "it does not support framework.DiskFaults"
+		return "it does not support engine.DiskFaults"
 	}
 	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, " +
 		"transfer, switch-engine, power-cut, forget-connections, lose-long-packets, narrow-leader or flap-leader"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -54,7 +55,7 @@ func TestAccessRulesReachEveryNode(t *testing.T) {
 }
 
 func TestChangedAccessAppliesOnEveryNodeAtOnce(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.tune = func(c *NodeConfig) { c.SystemReplicas = 3 }
 		nodes := r.form(5)
@@ -80,7 +81,7 @@ func TestChangedAccessAppliesOnEveryNodeAtOnce(t *testing.T) {
 }
 
 func TestRestartedNodeKnowsThatItsAccessRulesMayBeOld(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		nodes := r.form(3)
 		r.atLevel(level.Max, nodes...)

@@ -64,7 +64,7 @@ func TestABackupIsTriedOnASpareMachine_extended(t *testing.T) {
 			}
 		}
 		nodes := r.form(4)
-		info, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3})
+		info, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3})
 		r.must(err)
 		r.propose(nodes[0], "notes", "a")
 		leader, followers, others := hosts(t, r, nodes, "notes")

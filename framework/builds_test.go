@@ -11,6 +11,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/raftengine"
@@ -79,7 +80,7 @@ type buildsRig struct {
 }
 
 func withBuilds(t *testing.T, nodes int, first notesBuild, check func(*testing.T, *buildsRig)) {
-	for name, driver := range map[string]func() EngineDriver{"raft": raftengine.Driver, "vsr": vsrengine.Driver} {
+	for name, driver := range map[string]func() engine.Driver{"raft": raftengine.Driver, "vsr": vsrengine.Driver} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -99,7 +100,7 @@ func withBuilds(t *testing.T, nodes int, first notesBuild, check func(*testing.T
 					}
 				}
 				r.nodes = r.form(nodes)
-				if _, err := r.nodes[0].CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: "notes", Engine: name, Machine: "builtin:notes", Replicas: nodes}); err != nil {
+				if _, err := r.nodes[0].CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: "notes", Engine: name, Machine: "builtin:notes", Replicas: nodes}); err != nil {
 					t.Fatal(err)
 				}
 				r.write("a", "b")
@@ -138,7 +139,7 @@ func (r *buildsRig) restart(build notesBuild, which ...int) {
 
 // state returns what a node's own replica answers, or the error.
 func (r *buildsRig) state(i int) string {
-	a, err := r.nodes[i].Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale, NoForward: true})
+	a, err := r.nodes[i].Query(r.ctx(time.Second), "notes", service.ReadQuery{Consistency: service.Stale, NoForward: true})
 	if err != nil {
 		return "error: " + err.Error()
 	}
@@ -201,7 +202,7 @@ func TestFormerBuildMendsALoneReplica(t *testing.T) {
 			}
 		}
 		n := r.nodes[0]
-		_, proposed := n.Propose(r.ctx(time.Second), "notes", Command{Data: []byte("x")})
+		_, proposed := n.Propose(r.ctx(time.Second), "notes", service.Command{Data: []byte("x")})
 		_, snapshot := n.TakeSnapshot(r.ctx(time.Second), "notes")
 		_, backup := n.BackupHere(r.ctx(time.Second), "notes", io.Discard)
 		for _, err := range []error{proposed, snapshot, backup} {
@@ -256,7 +257,7 @@ func TestOnlySomeReplicasHaveAnotherBuild_extended(t *testing.T) {
 		if text := r.expectProblems(rewritten, rewritten); !strings.Contains(text, "group rebuild notes n2") {
 			t.Error(text)
 		}
-		if err := r.nodes[1].Accept(r.ctx(5*time.Second), "notes"); AsError(err).Code != CodeConflict {
+		if err := r.nodes[1].Accept(r.ctx(5*time.Second), "notes"); engine.AsError(err).Code != engine.CodeConflict {
 			t.Errorf("accept: %v", err)
 		}
 		r.restart(firstBuild, 1)
@@ -277,7 +278,7 @@ func TestAcceptGivesAllReplicasOneState_extended(t *testing.T) {
 		r.expectProblems(rewritten, rewritten, rewritten)
 		s, _ := r.nodes[0].LocalStatus("notes")
 		follower := slices.IndexFunc(r.nodes, func(n *rigNode) bool { return n.id != s.Leader })
-		if err := r.nodes[0].Rebuild(r.ctx(5*time.Second), "notes", r.nodes[follower].name); AsError(err).Code != CodeConflict {
+		if err := r.nodes[0].Rebuild(r.ctx(5*time.Second), "notes", r.nodes[follower].name); engine.AsError(err).Code != engine.CodeConflict {
 			t.Errorf("rebuild from a rewritten leader: %v", err)
 		}
 		r.accept(follower)
@@ -385,7 +386,7 @@ func TestLeaderWithAnotherBuildOverwritesNoState_long(t *testing.T) {
 	withBuilds(t, 3, heavyBuild, func(t *testing.T, r *buildsRig) {
 		r.restart(slyBuild, 1, 2)
 		r.lead(1)
-		if err := r.nodes[0].Rebuild(r.ctx(time.Minute), "notes", "n1"); AsError(err).Code != CodeConflict {
+		if err := r.nodes[0].Rebuild(r.ctx(time.Minute), "notes", "n1"); engine.AsError(err).Code != engine.CodeConflict {
 			t.Errorf("a rebuild: %v", err)
 		}
 		aside := func() bool { s, _ := r.nodes[0].LocalStatus("notes"); return s.Machine.Aside }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -86,7 +87,7 @@ type heavyRig struct {
 
 // withLongCaptures runs a test on three replicas whose snapshots are due after 100 entries.
 func withLongCaptures(t *testing.T, limits service.Limits, test func(*testing.T, *heavyRig)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -102,7 +103,7 @@ func withLongCaptures(t *testing.T, limits service.Limits, test func(*testing.T,
 					}
 				}
 				nodes := r.form(3)
-				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Engine: name, Machine: "plugin:notes", Replicas: 3, Limits: limits})
+				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Engine: name, Machine: "plugin:notes", Replicas: 3, Limits: limits})
 				r.must(err)
 				r.propose(nodes[0], "notes", "first")
 				r.written = []string{"first"}
@@ -117,7 +118,7 @@ func withLongCaptures(t *testing.T, limits service.Limits, test func(*testing.T,
 // write executes one command, and returns how long that took.
 func (r *heavyRig) write() time.Duration {
 	began, note := time.Now(), fmt.Sprint(len(r.written))
-	if _, err := r.leader.Propose(r.ctx(time.Minute), "notes", Command{Data: []byte(note)}); err != nil {
+	if _, err := r.leader.Propose(r.ctx(time.Minute), "notes", service.Command{Data: []byte(note)}); err != nil {
 		r.t.Fatalf("write %s: %v", note, err)
 	}
 	r.written = append(r.written, note)
@@ -149,7 +150,7 @@ func (r *heavyRig) writeDuring(what string, call func(context.Context) error) {
 	r.writeUntil(what, done.Load)
 }
 
-func (r *heavyRig) status(n *rigNode) ReplicaStatus {
+func (r *heavyRig) status(n *rigNode) service.ReplicaStatus {
 	s, err := n.LocalStatus("notes")
 	r.must(err)
 	return s
@@ -170,7 +171,7 @@ func (r *heavyRig) expectRightAfterRestart() {
 	r.stop(r.leader.name)
 	n, want := r.start(r.leader.name), strings.Join(r.written, " ")
 	r.eventually("the former leader has all notes, and no others", func() bool {
-		a, err := n.Query(r.ctx(time.Minute), "notes", ReadQuery{Consistency: Stale, NoForward: true})
+		a, err := n.Query(r.ctx(time.Minute), "notes", service.ReadQuery{Consistency: service.Stale, NoForward: true})
 		return err == nil && string(a.Value) == want
 	})
 }
@@ -188,11 +189,11 @@ func TestLeaderStoresAFollowersSnapshot_extended(t *testing.T) {
 func TestCapturingFollowerIsNoProblemAndSendsReadersOn_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 		follower := r.followers[0]
-		seen := Token{History: r.status(follower).History}
+		seen := service.Token{History: r.status(follower).History}
 		var waiting sync.WaitGroup
 		defer waiting.Wait()
 		waiting.Go(func() { // it waits at the follower before the capture begins
-			if _, err := follower.WaitAfter(r.ctx(time.Minute), "notes", Token{History: seen.History, Number: 120}); err != nil || !r.status(follower).Machine.Capturing {
+			if _, err := follower.WaitAfter(r.ctx(time.Minute), "notes", service.Token{History: seen.History, Number: 120}); err != nil || !r.status(follower).Machine.Capturing {
 				t.Errorf("the wait has not ended during the capture: %v", err)
 			}
 		})
@@ -200,7 +201,7 @@ func TestCapturingFollowerIsNoProblemAndSendsReadersOn_extended(t *testing.T) {
 		for until := time.Now().Add(longCapture / 2); time.Now().Before(until); time.Sleep(200 * time.Millisecond) {
 			r.write()
 			seen.Number = uint64(len(r.written))
-			for _, q := range []ReadQuery{{}, {Consistency: Stale}, {Consistency: Stale, After: seen}} {
+			for _, q := range []service.ReadQuery{{}, {Consistency: service.Stale}, {Consistency: service.Stale, After: seen}} {
 				if _, err := follower.Query(r.ctx(longCapture/20), "notes", q); err != nil {
 					t.Fatalf("%+v: %v", q, err)
 				}
@@ -326,7 +327,7 @@ func TestOneRequestKillsOneMachineAtMost(t *testing.T) {
 			n.captures.Store(0)
 		}
 		_, err = r.followers[0].Backup(r.ctx(time.Minute), "notes", io.Discard)
-		if died := r.of["n1"].captures.Load() + r.of["n2"].captures.Load() + r.of["n3"].captures.Load(); died != 1 || AsError(err).Code != CodeConflict {
+		if died := r.of["n1"].captures.Load() + r.of["n2"].captures.Load() + r.of["n3"].captures.Load(); died != 1 || engine.AsError(err).Code != engine.CodeConflict {
 			t.Errorf("%d machines have died: %v", died, err)
 		}
 	})
@@ -337,7 +338,7 @@ func TestLeaderBorrowsAgainAfterAChangeOfMembers_extended(t *testing.T) {
 		r.writeUntil("most of the interval", func() bool { return len(r.written) > 50 })
 		_, err := r.followers[0].TakeSnapshot(r.ctx(time.Minute), "notes")
 		r.must(err)
-		r.must(r.leader.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: Demote, Node: r.followers[1].name, Force: true}))
+		r.must(r.leader.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.Demote, Node: r.followers[1].name, Force: true}))
 		r.writeUntil("the leader has a snapshot", r.leaderHasSnapshot)
 		r.expectLeaderCaptures(0)
 	})
@@ -363,9 +364,9 @@ func TestDefaultSnapshotsComeLessOftenAsTheStateGrows_long(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		n := r.form(1)[0]
 		r.create(n, "notes", 1)
-		var at []Position
+		var at []engine.Position
 		for range 5 * 64 * 2 {
-			_, err := n.Propose(r.ctx(time.Minute), "notes", Command{Data: make([]byte, 512<<10)})
+			_, err := n.Propose(r.ctx(time.Minute), "notes", service.Command{Data: make([]byte, 512<<10)})
 			r.must(err)
 			time.Sleep(100 * time.Millisecond)
 			if s, _ := n.LocalStatus("notes"); s.Snapshot != 0 && !slices.Contains(at, s.Snapshot) {
@@ -405,7 +406,7 @@ func TestStaleReadWaitsForACaptureIfNoOtherReplicaAnswers(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		r.of[r.leader.name].lost.Store(true)
-		if a, err := r.followers[0].Query(r.ctx(time.Minute), "notes", ReadQuery{Consistency: Stale}); err != nil || string(a.Value) != "first" {
+		if a, err := r.followers[0].Query(r.ctx(time.Minute), "notes", service.ReadQuery{Consistency: service.Stale}); err != nil || string(a.Value) != "first" {
 			t.Errorf("%q, %v", a.Value, err)
 		}
 	})
@@ -420,7 +421,7 @@ func TestWaitComesBackToACaptureIfNoOtherReplicaHelps(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		running.Go(func() {
-			if now, err := r.followers[0].WaitAfter(r.ctx(time.Minute), "notes", Token{Number: 1}); err != nil || now.Number != 2 {
+			if now, err := r.followers[0].WaitAfter(r.ctx(time.Minute), "notes", service.Token{Number: 1}); err != nil || now.Number != 2 {
 				t.Errorf("%v, %v", now, err)
 			}
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/node/health"
@@ -96,7 +97,7 @@ func TestAnImageMakesNoQuorum_extended(t *testing.T) {
 			r.nodes[1] = r.start("n2")
 		})
 		time.Sleep(time.Minute)
-		if a, err := r.nodes[1].Query(r.ctx(10*time.Second), "notes", ReadQuery{}); err == nil {
+		if a, err := r.nodes[1].Query(r.ctx(10*time.Second), "notes", service.ReadQuery{}); err == nil {
 			t.Fatalf("n2 and the image answer %q", a.Value)
 		}
 		r.expectClosed(r.nodes[2], "notes", "system")
@@ -117,8 +118,8 @@ func TestReplicasOfAnImageAreReplaced_extended(t *testing.T) {
 		r.propose(r.nodes[0], "later", "x")
 		r.restart(2, func() { r.exchange(2, other) })
 		r.expectClosed(r.nodes[2], "notes", "system", "later")
-		_, err := r.nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
-		if !errors.Is(err, ErrConflict) {
+		_, err := r.nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
+		if !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("a new group on the copy: %v", err)
 		}
 
@@ -156,7 +157,7 @@ func TestAnImageIsRecovered(t *testing.T) {
 func TestAllNodesReturnToTheirImages_extended(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		images := []string{r.image(0), r.image(1), r.image(2)}
-		if _, err := AcceptDataDir(nil, r.nodes[0].dir); !errors.Is(err, ErrConflict) {
+		if _, err := AcceptDataDir(nil, r.nodes[0].dir); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("a running node is accepted: %v", err)
 		}
 		for _, n := range r.nodes {
@@ -198,7 +199,7 @@ func TestAnAcceptedNodeOfADrillClosesNothing(t *testing.T) {
 			r.must(err)
 		}
 		drill.eventually("the drill serves", func() bool {
-			_, err := clone.Query(drill.ctx(time.Second), "notes", ReadQuery{})
+			_, err := clone.Query(drill.ctx(time.Second), "notes", service.ReadQuery{})
 			return err == nil
 		})
 		drill.propose(clone, "notes", "drill")

@@ -67,13 +67,13 @@ func TestRequestsSayThatTheyWaitedForADeploy(t *testing.T) {
 		})
 
 		trace := strings.Repeat("7", 32)
-		buy := Command{Data: []byte(`{"buy": "private"}`), Traceparent: "00-" + trace + "-000000000000000b-01"}
+		buy := service.Command{Data: []byte(`{"buy": "private"}`), Traceparent: "00-" + trace + "-000000000000000b-01"}
 		brief, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
 		for _, n := range []*rigNode{leader, followers[0]} { // the reports have the errors
 			all.Go(func() { _, _ = n.Propose(ctx, "notes", buy) })
 			all.Go(func() { _, _ = n.Propose(brief, "notes", buy) })
-			all.Go(func() { _, _ = n.Query(brief, "notes", ReadQuery{Data: buy.Data}) })
+			all.Go(func() { _, _ = n.Query(brief, "notes", service.ReadQuery{Data: buy.Data}) })
 			all.Go(func() { _ = n.OpenSession(brief, "notes", service.SessionID{1}, service.SessionOptions{}) })
 		}
 		all.Wait()
@@ -98,7 +98,7 @@ func TestRequestsSayThatTheyWaitedForADeploy(t *testing.T) {
 		r.stop(leader.Self().Name)
 		r.stop(followers[1].Self().Name)
 		r.eventually("a read has waited for an election", func() bool {
-			_, _ = followers[0].Query(ctx, "notes", ReadQuery{})
+			_, _ = followers[0].Query(ctx, "notes", service.ReadQuery{})
 			return (<-reports).Pause.Cause == service.PauseElection
 		})
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -59,12 +60,12 @@ func TestStagesOfCommands(t *testing.T) {
 		leader, followers, _ := hosts(t, r, nodes, "notes")
 		ctx := context.WithValue(r.ctx(time.Minute), traced{}, true)
 		for name, n := range map[string]*rigNode{"the leader": leader, "a follower": followers[0]} {
-			if _, err := n.Propose(ctx, "notes", Command{Data: []byte("private")}); err != nil {
+			if _, err := n.Propose(ctx, "notes", service.Command{Data: []byte("private")}); err != nil {
 				t.Fatal(err)
 			}
 			one := <-reports
 			answered := make(chan error, 1)
-			n.ProposeAsync(ctx, "notes", []Command{{Data: []byte("private")}}, func(_ int, _ Receipt, err error) { answered <- err })
+			n.ProposeAsync(ctx, "notes", []service.Command{{Data: []byte("private")}}, func(_ int, _ service.Receipt, err error) { answered <- err })
 			if err := <-answered; err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +79,7 @@ func TestStagesOfCommands(t *testing.T) {
 				}
 			}
 		}
-		if _, err := leader.Query(ctx, "notes", ReadQuery{}); err != nil {
+		if _, err := leader.Query(ctx, "notes", service.ReadQuery{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-reports; got.Kind != "read" {

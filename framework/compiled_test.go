@@ -23,7 +23,7 @@ import (
 // mixed is a cluster of two programs. The group "notes" needs what only one of them has.
 type mixed struct {
 	*rig
-	spec    GroupSpec
+	spec    service.GroupSpec
 	lacking string   // as messages name it
 	poor    []string // the nodes that begin with the other program
 	more    func(*NodeConfig)
@@ -31,8 +31,8 @@ type mixed struct {
 
 func onMixedPrograms(t *testing.T, test func(*testing.T, *mixed)) {
 	for what, m := range map[string]mixed{
-		"engine":  {spec: GroupSpec{Name: "notes", Engine: "rare", Machine: "builtin:notes", Replicas: 3}, lacking: `engine "rare"`},
-		"machine": {spec: GroupSpec{Name: "notes", Engine: "raft", Machine: "builtin:notes", Replicas: 3}, lacking: `machine "builtin:notes"`},
+		"engine":  {spec: service.GroupSpec{Name: "notes", Engine: "rare", Machine: "builtin:notes", Replicas: 3}, lacking: `engine "rare"`},
+		"machine": {spec: service.GroupSpec{Name: "notes", Engine: "raft", Machine: "builtin:notes", Replicas: 3}, lacking: `machine "builtin:notes"`},
 	} {
 		t.Run(what, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, m.on(t)) }) })
 	}
@@ -119,8 +119,8 @@ func TestOperatorsPlaceReplicasOnlyWhereTheyCanRun_extended(t *testing.T) {
 		nodes := m.formAll(5, "n2", "n4")
 		first, ctx, n2Lacks := nodes[0], m.ctx(10*time.Minute), "node n2 has no "+m.lacking
 		large, named := m.spec, m.spec
-		large.Replicas, named.Nodes = 4, []NodeID{"n1", "n2", "n3"}
-		for _, spec := range []GroupSpec{large, named} {
+		large.Replicas, named.Nodes = 4, []engine.NodeID{"n1", "n2", "n3"}
+		for _, spec := range []service.GroupSpec{large, named} {
 			_, err := first.CreateGroup(ctx, spec)
 			m.refused(err, n2Lacks)
 		}
@@ -204,16 +204,16 @@ func TestAConfiguredGroupWaitsForNodesThatCanRunIt_extended(t *testing.T) {
 func TestARestoreCreatesGroupsOnlyWhereTheyCanRun(t *testing.T) {
 	onMixedPrograms(t, func(t *testing.T, m *mixed) {
 		first := m.formAll(3)[0]
-		m.spec.Nodes = []NodeID{"n1", "n2", "n3"}
+		m.spec.Nodes = []engine.NodeID{"n1", "n2", "n3"}
 		m.createNotes(first)
 		m.create(first, "another", 1)
 		var backup bytes.Buffer
-		_, err := first.Backup(m.ctx(time.Minute), SystemGroup, &backup)
+		_, err := first.Backup(m.ctx(time.Minute), service.SystemGroup, &backup)
 		m.must(err)
 
 		m = m.on(t)
 		first = m.formAll(3, "n2")[0]
-		_, err = first.Restore(m.ctx(time.Minute), SystemGroup, bytes.NewReader(backup.Bytes()), service.RestoreOptions{})
+		_, err = first.Restore(m.ctx(time.Minute), service.SystemGroup, bytes.NewReader(backup.Bytes()), service.RestoreOptions{})
 		m.refused(err, "node n2 has no "+m.lacking)
 		if _, err := first.GroupStatus(m.ctx(time.Minute), "another"); !errors.Is(err, engine.ErrNoSuchGroup) {
 			t.Error("a refused restore has created a group")
@@ -226,7 +226,7 @@ func TestARestoreCreatesGroupsOnlyWhereTheyCanRun(t *testing.T) {
 
 func TestANodeWithoutItsEngineKeepsItsData_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := mixed{spec: GroupSpec{Name: "notes", Engine: "rare", Machine: "builtin:notes", Nodes: []NodeID{"n1", "n2", "n3"}}}.on(t)
+		m := mixed{spec: service.GroupSpec{Name: "notes", Engine: "rare", Machine: "builtin:notes", Nodes: []engine.NodeID{"n1", "n2", "n3"}}}.on(t)
 		first := m.formAll(5, "n4")[0]
 		m.createNotes(first)
 		m.stop("n2")
@@ -258,7 +258,7 @@ func TestANodeWithoutItsEngineKeepsItsData_extended(t *testing.T) {
 
 func TestANodeWithoutItsMachineSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := mixed{spec: GroupSpec{Name: "notes", Engine: "raft", Machine: "builtin:notes"}}.on(t)
+		m := mixed{spec: service.GroupSpec{Name: "notes", Engine: "raft", Machine: "builtin:notes"}}.on(t)
 		first := m.formAll(3)[0]
 		m.createNotes(first)
 		m.stop("n3")
@@ -270,7 +270,7 @@ func TestANodeWithoutItsMachineSaysSo(t *testing.T) {
 
 func TestASwitchNeedsItsEngineOnEveryMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := mixed{spec: GroupSpec{Engine: "rare"}}.on(t)
+		m := mixed{spec: service.GroupSpec{Engine: "rare"}}.on(t)
 		nodes := m.formAll(3, "n2")
 		m.create(nodes[0], "notes", 3)
 		m.propose(nodes[0], "notes", "one")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
@@ -48,12 +49,12 @@ type agingRig struct {
 	followers int
 	build     string
 	durable   bool
-	policy    SnapshotPolicy
+	policy    replica.SnapshotPolicy
 	executed  atomic.Int64
 }
 
 func withWorker(t *testing.T, prepare func(*agingRig), test func(*testing.T, *agingRig)) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := &agingRig{rig: newRig(t, driver), build: "aaaa"}
 		r.tune = func(c *NodeConfig) {
 			c.Tick, c.Snapshots = time.Second, r.policy
@@ -74,7 +75,7 @@ func withWorker(t *testing.T, prepare func(*agingRig), test func(*testing.T, *ag
 func (r *agingRig) work(commands int, data string, pause time.Duration) {
 	r.t.Helper()
 	for range commands {
-		_, err := r.node.Propose(r.t.Context(), "notes", Command{Data: []byte(data)})
+		_, err := r.node.Propose(r.t.Context(), "notes", service.Command{Data: []byte(data)})
 		r.must(err)
 		time.Sleep(pause)
 	}
@@ -87,7 +88,7 @@ func (r *agingRig) restart() {
 	r.propose(r.node, "notes", "back")
 }
 
-func (r *agingRig) status() ReplicaStatus {
+func (r *agingRig) status() service.ReplicaStatus {
 	s, err := r.node.LocalStatus("notes")
 	r.must(err)
 	return s
@@ -106,7 +107,7 @@ func TestSlowCommandsShortenTheReplayButNotTheHistory(t *testing.T) {
 		if r.restart(); r.executed.Load() > 51 {
 			t.Errorf("a restart has executed %d commands", r.executed.Load())
 		}
-		after := service.AfterCommand(Token{History: r.status().History, Number: 1})
+		after := service.AfterCommand(service.Token{History: r.status().History, Number: 1})
 		if page, err := r.node.NextEvents(r.ctx(time.Second), "notes", service.EventQuery{Topic: "done", After: after}); len(page.Events) != 176 {
 			t.Errorf("%d events are left: %v", len(page.Events), err)
 		}
@@ -124,7 +125,7 @@ func TestNewReplicaStartsFromASnapshot(t *testing.T) {
 		r.must(joined.Join(r.ctx(time.Minute), r.node.Cluster()))
 		r.registered(joined)
 		r.eventually("n2 is a learner", func() bool {
-			return r.node.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: AddLearner, Node: "n2"}) == nil
+			return r.node.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n2"}) == nil
 		})
 		r.eventually("n2 has caught up", func() bool {
 			s, _ := joined.LocalStatus("notes")
@@ -231,15 +232,15 @@ func withSlowStarts(c *NodeConfig, starts *atomic.Int64, start func()) {
 }
 
 func TestFullQueueRepeatsNoTrial(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		var starts atomic.Int64
 		var n *rigNode
 		r := newRig(t, driver)
 		r.tune = func(c *NodeConfig) {
 			c.Queues.Proposals = 2
 			withSlowStarts(c, &starts, sync.OnceFunc(func() {
-				slow := Command{Data: []byte("1s")}
-				n.ProposeAsync(t.Context(), "notes", []Command{slow, slow}, func(int, Receipt, error) {})
+				slow := service.Command{Data: []byte("1s")}
+				n.ProposeAsync(t.Context(), "notes", []service.Command{slow, slow}, func(int, service.Receipt, error) {})
 				time.Sleep(100 * time.Millisecond)
 			}))
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -27,7 +28,7 @@ func TestOnCrashReachesEveryReplica(t *testing.T) {
 			}
 		}
 		for group, do := range map[string]service.OnCrash{"notes": "ignore", service.SystemGroup: service.Skip} {
-			if err := nodes[0].SetOnCrash(r.ctx(15*time.Second), group, do); !errors.Is(err, ErrInvalid) {
+			if err := nodes[0].SetOnCrash(r.ctx(15*time.Second), group, do); !errors.Is(err, engine.ErrInvalid) {
 				t.Errorf("%s for %s: %v", do, group, err)
 			}
 		}
@@ -40,8 +41,8 @@ func TestSkippingNeedsItsLevel(t *testing.T) {
 		r.tune = func(c *NodeConfig) { c.ManualUpgrade = true }
 		n := r.form(3)[0]
 		r.create(n, "notes", 3)
-		_, created := n.CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: "bold", Machine: "builtin:notes", OnCrash: service.Skip})
-		if set := n.SetOnCrash(r.ctx(15*time.Second), "notes", service.Skip); !errors.Is(created, ErrUnsupported) || !errors.Is(set, ErrUnsupported) {
+		_, created := n.CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: "bold", Machine: "builtin:notes", OnCrash: service.Skip})
+		if set := n.SetOnCrash(r.ctx(15*time.Second), "notes", service.Skip); !errors.Is(created, engine.ErrUnsupported) || !errors.Is(set, engine.ErrUnsupported) {
 			t.Errorf("create: %v; set: %v", created, set)
 		}
 		r.must(n.SetOnCrash(r.ctx(15*time.Second), "notes", service.Halt))

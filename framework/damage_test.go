@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
@@ -141,9 +142,9 @@ func TestLostNodeFileSaysWhatToDo(t *testing.T) {
 // A replica that has lost its data must not vote as if it had never voted. One command
 // replaces it on the same node, and the node's other groups are not affected.
 func TestReplicaWithLostDataIsReplacedInPlace_extended(t *testing.T) {
-	for engine, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		for _, lost := range []string{"replica/engine", ".", "group.json*"} {
-			t.Run(engine+" "+lost, func(t *testing.T) {
+			t.Run(name+" "+lost, func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
 					r := newRig(t, driver)
@@ -172,7 +173,7 @@ func TestReplicaWithLostDataIsReplacedInPlace_extended(t *testing.T) {
 						return err == nil && strings.Contains(strings.Join(gs.Problems, "\n"), "'diarchy group replace notes n3 n3'")
 					})
 					err = nodes[0].Replace(r.ctx(30*time.Second), "notes", "n3", "n3", false)
-					if errors.Is(err, ErrNotCaughtUp) { // a retry continues where the first call stopped
+					if errors.Is(err, engine.ErrNotCaughtUp) { // a retry continues where the first call stopped
 						t.Log(err)
 						err = nodes[0].Replace(r.ctx(30*time.Second), "notes", "n3", "n3", false)
 					}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
 )
@@ -36,10 +37,10 @@ func TestGroupsNeedDescriptors(t *testing.T) {
 		ctx := r.ctx(time.Minute)
 		for i := range 10 {
 			creating.Go(func() {
-				_, err := nodes[0].CreateGroup(ctx, GroupSpec{Name: fmt.Sprint("g", i), Machine: "builtin:notes", Replicas: 3})
+				_, err := nodes[0].CreateGroup(ctx, service.GroupSpec{Name: fmt.Sprint("g", i), Machine: "builtin:notes", Replicas: 3})
 				if err == nil {
 					created.Add(1)
-				} else if !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "node n2") || !strings.Contains(err.Error(), "its 88 file") {
+				} else if !errors.Is(err, engine.ErrTooLarge) || !strings.Contains(err.Error(), "node n2") || !strings.Contains(err.Error(), "its 88 file") {
 					t.Error(err)
 				}
 			})
@@ -67,8 +68,8 @@ func TestPlacementAvoidsFullNodes(t *testing.T) {
 				t.Errorf("group %s is on the full node", name)
 			}
 		}
-		spec := GroupSpec{Name: "c", Machine: "builtin:notes", Nodes: []NodeID{"n2"}}
-		if _, err := nodes[0].CreateGroup(r.ctx(time.Minute), spec); !errors.Is(err, ErrTooLarge) {
+		spec := service.GroupSpec{Name: "c", Machine: "builtin:notes", Nodes: []engine.NodeID{"n2"}}
+		if _, err := nodes[0].CreateGroup(r.ctx(time.Minute), spec); !errors.Is(err, engine.ErrTooLarge) {
 			t.Errorf("a group that names the full node: %v", err)
 		}
 		ctx := r.ctx(3 * time.Second)

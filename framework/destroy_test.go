@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 )
 
 // noHandOverFails fails its test at a log line about a leader that has waited in vain for a successor.
@@ -23,7 +23,7 @@ func (w noHandOverFails) Write(line []byte) (int, error) {
 
 // The node would start no other replica while it waits.
 func TestTheLeaderOfADestroyedGroupWaitsForNoSuccessor_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.log = slog.New(slog.NewTextHandler(noHandOverFails{t}, nil))
 		nodes := r.form(3)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -27,7 +27,7 @@ func (g *hookedGroup) leadersFiles(pattern string) []string {
 
 func (g *hookedGroup) expectRefusal(err error, advice string) {
 	g.t.Helper()
-	if !errors.Is(err, ErrConflict) || HappenedOf(err) != No || !strings.Contains(err.Error(), advice) {
+	if !errors.Is(err, engine.ErrConflict) || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), advice) {
 		g.t.Errorf("want a refusal with %q, got %v", advice, err)
 	}
 }
@@ -141,11 +141,11 @@ func TestEveryDiscardedCommandIsSaved(t *testing.T) {
 				discard := prepare(g)
 				var during []error
 				g.whileWriting(func() {
-					_, err := g.followers[1].Propose(g.ctx(time.Minute), "notes", Command{Data: []byte("during")})
+					_, err := g.followers[1].Propose(g.ctx(time.Minute), "notes", service.Command{Data: []byte("during")})
 					during = append(during, err)
 				})
 				kept, _, err := discard(false)
-				if g.must(err); kept != 2 || len(during) != 1 || !errors.Is(during[0], ErrBusy) {
+				if g.must(err); kept != 2 || len(during) != 1 || !errors.Is(during[0], engine.ErrBusy) {
 					t.Errorf("the file ends with command %d; the commands during the save got %v", kept, during)
 				}
 				g.propose(g.leader, "notes", "after")
@@ -170,7 +170,7 @@ func TestRestoreIsRefusedAfterAnotherLeadersTerm(t *testing.T) {
 				}
 			}
 		})
-		if err := g.restore(g.leader, backup); !errors.Is(err, ErrNotLeader) {
+		if err := g.restore(g.leader, backup); !errors.Is(err, engine.ErrNotLeader) {
 			t.Errorf("the restore: %v", err)
 		}
 		g.allHave("saved later between")

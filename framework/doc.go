@@ -62,6 +62,5 @@
 // # What is here
 //
 // Read node.go first, then wiring.go, which connects the parts. The other files have Node's methods by subject, such as
-// commands.go, reads.go and groups.go. offline.go has what needs no running node. Older programs use the names in
-// aliases.go and deprecated.go.
+// commands.go, reads.go and groups.go. offline.go has what needs no running node.
 package framework

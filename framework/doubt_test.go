@@ -20,7 +20,7 @@ import (
 type refusingChanges struct{ refusing }
 
 func (e refusingChanges) Change(ctx context.Context, c engine.Change, basedOn uint64) error {
-	if err := e.refusal(Proposal{Data: []byte("change of members")}); err != nil {
+	if err := e.refusal(engine.Proposal{Data: []byte("change of members")}); err != nil {
 		return err
 	}
 	return e.Engine.Change(ctx, c, basedOn)
@@ -43,10 +43,10 @@ func TestRefusalDoesNotHideAnEarlierEffect(t *testing.T) {
 		want     error
 	}{
 		"only refused":      {destroy, string(catalogue.OpDestroy), []error{refusal}, refusal},
-		"catalogue":         {destroy, string(catalogue.OpDestroy), []error{ErrMaybe, refusal}, ErrMaybe},
-		"members":           {remove, "change of members", []error{ErrMaybe, engine.ErrChangeInProgress, refusal}, ErrMaybe},
-		"upgrade":           {upgrade, "builtin:newer", []error{ErrMaybe, refusal}, ErrMaybe},
-		"half of a removal": {remove, string(catalogue.OpUnplace), []error{refusal}, ErrMaybe},
+		"catalogue":         {destroy, string(catalogue.OpDestroy), []error{engine.ErrMaybe, refusal}, engine.ErrMaybe},
+		"members":           {remove, "change of members", []error{engine.ErrMaybe, engine.ErrChangeInProgress, refusal}, engine.ErrMaybe},
+		"upgrade":           {upgrade, "builtin:newer", []error{engine.ErrMaybe, refusal}, engine.ErrMaybe},
+		"half of a removal": {remove, string(catalogue.OpUnplace), []error{refusal}, engine.ErrMaybe},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,9 +57,9 @@ func TestRefusalDoesNotHideAnEarlierEffect(t *testing.T) {
 				close(failures)
 				d := newSharedWorld().driver()
 				open := d.New
-				d.New = func(ctx context.Context, cfg EngineConfig) (Engine, error) {
+				d.New = func(ctx context.Context, cfg engine.Config) (engine.Engine, error) {
 					e, err := open(ctx, cfg)
-					return refusingChanges{refusing{e, cfg.Host, func(p Proposal) error {
+					return refusingChanges{refusing{e, cfg.Host, func(p engine.Proposal) error {
 						if bytes.Contains(p.Data, []byte(c.proposal)) {
 							return <-failures
 						}
@@ -73,8 +73,8 @@ func TestRefusalDoesNotHideAnEarlierEffect(t *testing.T) {
 				}
 				_, followers, _ := hosts(t, r, wellCluster(r, 3), "notes")
 				err := c.call(r.ctx(time.Minute), followers[0])
-				if !errors.Is(err, c.want) || HappenedOf(err) != HappenedOf(c.want) || !strings.Contains(err.Error(), refusal.Message) {
-					t.Errorf("happened: %s: %v", HappenedOf(err), err)
+				if !errors.Is(err, c.want) || engine.HappenedOf(err) != engine.HappenedOf(c.want) || !strings.Contains(err.Error(), refusal.Message) {
+					t.Errorf("happened: %s: %v", engine.HappenedOf(err), err)
 				}
 			})
 		})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -95,10 +96,10 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 		q.Shrink = true
 		_, err := nodes[0].DrainNode(r.ctx(10*time.Second), q)
 		r.must(err)
-		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 3}); err == nil {
+		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 3}); err == nil {
 			t.Fatal("a node that is being drained got a new replica")
 		}
-		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 1, Nodes: []NodeID{nodes[2].id}}); !errors.Is(err, ErrConflict) {
+		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 1, Nodes: []engine.NodeID{nodes[2].id}}); !errors.Is(err, engine.ErrConflict) {
 			t.Fatalf("a group that names the node: %v", err)
 		}
 		_, err = nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true})
@@ -106,7 +107,7 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 		r.create(nodes[0], "last", 3)
 		r.drainAll(nodes[0], service.DrainRequest{Node: "n3", Shrink: true})
 		r.propose(nodes[1], "notes", "on two replicas")
-		if _, err := nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true}); !errors.Is(err, ErrNoSuchNode) {
+		if _, err := nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true}); !errors.Is(err, engine.ErrNoSuchNode) {
 			t.Errorf("cancel a drain that has ended: %v", err)
 		}
 	})
@@ -123,7 +124,7 @@ func TestDrainOutOfTimeBlamesNoLeader(t *testing.T) {
 		r.must(err)
 		time.Sleep(time.Second) // in the bubble: all nodes learn of the drain
 		for _, n := range nodes {
-			if _, err := n.DrainNode(r.ctx(0), q); !errors.Is(err, ErrDeadline) || strings.Contains(err.Error(), "leader") {
+			if _, err := n.DrainNode(r.ctx(0), q); !errors.Is(err, engine.ErrDeadline) || strings.Contains(err.Error(), "leader") {
 				t.Errorf("through %s: %v", n.name, err)
 			}
 		}
@@ -182,17 +183,19 @@ func TestMoveEndsWhenItsGroupIsDestroyed_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(3)
-		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "lost", Machine: "builtin:notes", Nodes: []NodeID{nodes[2].id}, Replicas: 1})
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "lost", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[2].id}, Replicas: 1})
 		r.must(err)
 		r.stop("n3")
 		r.create(nodes[0], "other", 1) // the catalogue has a leader again
 		ended, ctx := make(chan error, 2), r.ctx(5*time.Minute)
 		go func() { ended <- nodes[0].Replace(ctx, "lost", "n3", "n1", false) }()
-		go func() { ended <- nodes[0].ChangeMembership(ctx, "lost", ChangeRequest{Op: AddLearner, Node: "n3"}) }()
+		go func() {
+			ended <- nodes[0].ChangeMembership(ctx, "lost", service.ChangeRequest{Op: engine.AddLearner, Node: "n3"})
+		}()
 		time.Sleep(20 * time.Second) // in the bubble: both wait for the lost replica now
 		r.must(nodes[0].DestroyGroup(r.ctx(30*time.Second), "lost", "lost"))
 		for range 2 {
-			if err := <-ended; !errors.Is(err, ErrNoSuchGroup) || ctx.Err() != nil {
+			if err := <-ended; !errors.Is(err, engine.ErrNoSuchGroup) || ctx.Err() != nil {
 				t.Errorf("the move ended with %v, and its time: %v", err, ctx.Err())
 			}
 		}
@@ -203,11 +206,11 @@ func TestOutdatedAddLearnerPlacesNoReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(2)
-		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id}, Replicas: 1})
 		r.must(err)
 		r.propose(nodes[0], "notes", "x")
-		add := ChangeRequest{Op: AddLearner, Node: "n2", BasedOn: 1 << 60}
-		if err := nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", add); !errors.Is(err, ErrMembershipChanged) {
+		add := service.ChangeRequest{Op: engine.AddLearner, Node: "n2", BasedOn: 1 << 60}
+		if err := nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", add); !errors.Is(err, engine.ErrMembershipChanged) {
 			t.Fatalf("an outdated step: %v", err)
 		}
 		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
@@ -236,7 +239,7 @@ func TestRemovedReplicaIsNotQuarantined(t *testing.T) {
 			t.Fatal("a replica that is down was rebuilt")
 		}
 		r.eventually("the rebuild has quarantined the replica", quarantined)
-		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", ChangeRequest{Op: Remove, Node: "n3"}))
+		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", service.ChangeRequest{Op: engine.Remove, Node: "n3"}))
 		r.eventually("the problem has gone with the replica", func() bool { return !quarantined() })
 	})
 }
@@ -246,11 +249,11 @@ func TestAddLearnerOnADeadNodeIsUndone(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(4)
 		r.atLevel(level.Max, nodes...)
-		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id}, Replicas: 1})
 		r.must(err)
 		r.stop("n4")
 		r.create(nodes[0], "other", 1) // the catalogue has a leader again
-		if err := nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}); err == nil || HappenedOf(err) != No {
+		if err := nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n4"}); err == nil || engine.HappenedOf(err) != engine.No {
 			t.Fatal("a node that is down was added")
 		}
 		if s := r.status(nodes[0], "notes"); len(s.Placed) != 1 || len(s.Problems) > 0 {
@@ -267,11 +270,11 @@ func TestRemovedReplicaOfADestroyedGroupStaysStopped_extended(t *testing.T) {
 			r := newRig(t, newSharedWorld().driver())
 			nodes := r.form(5)
 			r.atLevel(level.Max, nodes...)
-			info, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
+			info, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
 			r.must(err)
 			r.eventually("n3 has its replica", func() bool { return slices.Contains(nodes[2].Self().Groups, "notes") })
 			r.stop("n3")
-			r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: "n3"}))
+			r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.Remove, Node: "n3"}))
 			if tombstone {
 				r.stop("n2")
 			}
@@ -290,7 +293,7 @@ func TestReplaceAmongAsManyVotersAsVSRHasRoomFor_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := r.form(8)
-		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 7}
+		spec := service.GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 7}
 		for _, n := range nodes[:7] {
 			spec.Nodes = append(spec.Nodes, n.id)
 		}
@@ -308,9 +311,9 @@ func TestLearnerIsReplacedByALearner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(3)
-		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id}, Replicas: 1})
 		r.must(err)
-		r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n2"}))
+		r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n2"}))
 		r.must(nodes[0].Replace(r.ctx(time.Minute), "notes", "n2", "n3", false))
 		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
 		if _, moved := s.Membership.Find(nodes[2].id); err != nil || !moved || s.Membership.Voters() != 1 {
@@ -336,10 +339,10 @@ func TestGroupIsNotLeftToAQuarantinedReplica(t *testing.T) {
 		})
 		n3 := r.start("n3")
 		remove := func(node string, force bool) error {
-			return n3.ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: node, Force: force})
+			return n3.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.Remove, Node: node, Force: force})
 		}
 		r.must(remove("n2", false))
-		if err := remove("n1", false); !errors.Is(err, ErrConflict) {
+		if err := remove("n1", false); !errors.Is(err, engine.ErrConflict) {
 			t.Fatalf("removing the last trusted voter: %v", err)
 		}
 		r.must(remove("n1", true))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -23,7 +24,7 @@ func (r *rig) awaitForgotten(through *rigNode, name string) {
 }
 
 func TestDeadNodeIsForgottenAndMayReturn_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.tune = func(c *NodeConfig) { c.ReplaceAfter, c.Version = time.Second, "release-of-"+c.Name }
 		first := r.form(3)[0]
@@ -45,9 +46,9 @@ func TestDeadNodeIsForgottenAndMayReturn_extended(t *testing.T) {
 			t.Fatalf("the drain of a forgotten node: %+v, %v", rep, err)
 		}
 		back = r.start("n3")
-		r.eventually("the drained node is refused", func() bool { return errors.Is(back.AwaitRegistered(r.ctx(time.Second)), ErrConflict) })
+		r.eventually("the drained node is refused", func() bool { return errors.Is(back.AwaitRegistered(r.ctx(time.Second)), engine.ErrConflict) })
 
-		_, err := first.CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "solo", Machine: "builtin:notes", Nodes: []NodeID{first.id}})
+		_, err := first.CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "solo", Machine: "builtin:notes", Nodes: []engine.NodeID{first.id}})
 		r.must(err)
 		r.eventually("the gate guards the last copy", func() bool { return strings.Contains(gate(), "group solo: it would lose its last copy") })
 	})
@@ -72,7 +73,7 @@ func TestForgottenNodeWaitsForItsReplicas_extended(t *testing.T) {
 }
 
 func TestCopyOfAForgottenNodeIsNoticed_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := &rollRig{rig: newRig(t, driver)}
 		r.tune = func(c *NodeConfig) { c.ReplaceAfter = 2 * time.Second }
 		r.nodes = r.form(3)
@@ -93,7 +94,7 @@ func TestCopyOfAForgottenNodeIsNoticed_extended(t *testing.T) {
 
 // With its three dead nodes, the standby's three live ones would be no majority.
 func TestReplacedStandbyTakesOver_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		replaceAfter := func(c *NodeConfig) { c.ReplaceAfter = 2 * time.Second }
 		s := newTwoSites(t, driver, replaceAfter)
 		s.inZones("abcxyzxyz", replaceAfter)

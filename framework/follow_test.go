@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // The group has a quorum all the time, so the tail must not say no_quorum.
@@ -23,7 +23,7 @@ func TestTailOutlivesARollingRestart(t *testing.T) {
 		defer cancel()
 		heard, ended := make(chan string, 10), make(chan error, 1)
 		go func() {
-			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 3}, func(e TailEntry) error { heard <- string(e.Data); return nil })
+			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 3}, func(e service.TailEntry) error { heard <- string(e.Data); return nil })
 		}()
 		pass := func(data string) {
 			r.propose(outsider, "notes", data)
@@ -51,7 +51,7 @@ func TestTailOutlivesARollingRestart(t *testing.T) {
 // lagging is an engine's host that gets no entries.
 type lagging struct{ engine.Host }
 
-func (lagging) Announce([]Entry, Position) {}
+func (lagging) Announce([]engine.Entry, engine.Position) {}
 
 // A replica that has not heard of a restore cannot know whether a history is old or new.
 func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
@@ -71,7 +71,7 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 		seen := r.propose(leader, "notes", "y").Token
 		next := r.propose(leader, "notes", "z").Token
 
-		r.driver.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+		r.driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			if c.Group.Name == "notes" {
 				c.Host = lagging{c.Host}
 			}
@@ -85,7 +85,7 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 		if now, err := n.WaitAfter(r.ctx(10*time.Second), "notes", seen); err != nil || now != next {
 			t.Errorf("wait: %v, %v; expected %v", now, err, next)
 		}
-		stale := ReadQuery{Consistency: Stale, After: next}
+		stale := service.ReadQuery{Consistency: service.Stale, After: next}
 		if a, err := n.Query(r.ctx(10*time.Second), "notes", stale); err != nil || a.Token != next {
 			t.Errorf("stale read: %v, %v; expected %v", a.Token, err, next)
 		}
@@ -93,19 +93,19 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 			t.Errorf("stale read in a batch: %v, %v; expected %v", a.Token, err, next)
 		}
 		enough := errors.New("enough")
-		if err := n.TailFrom(r.ctx(10*time.Second), "notes", next, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
+		if err := n.TailFrom(r.ctx(10*time.Second), "notes", next, func(service.TailEntry) error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("tail: %v", err)
 		}
-		next.History = UUID{1}
+		next.History = engine.UUID{1}
 		if _, err := n.WaitAfter(r.ctx(10*time.Second), "notes", next); !errors.Is(err, engine.ErrOtherHistory) {
 			t.Errorf("a history that the group does not have: %v", err)
 		}
 	})
 }
 
-func queryInBatch(r *rig, n *rigNode, group string, q ReadQuery) (a Answer, err error) {
+func queryInBatch(r *rig, n *rigNode, group string, q service.ReadQuery) (a service.Answer, err error) {
 	done := make(chan struct{})
-	n.QueryAsync(r.ctx(10*time.Second), group, []ReadQuery{q}, func(_ int, got Answer, failure error) {
+	n.QueryAsync(r.ctx(10*time.Second), group, []service.ReadQuery{q}, func(_ int, got service.Answer, failure error) {
 		a, err = got, failure
 		close(done)
 	})
@@ -120,7 +120,7 @@ func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(3)
 		r.create(nodes[0], "notes", 3)
-		var ended []Token
+		var ended []service.Token
 		for range 2 {
 			ended = append(ended, r.propose(nodes[0], "notes", "x").Token)
 			var archive bytes.Buffer
@@ -133,26 +133,26 @@ func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
 		old := r.propose(nodes[0], "notes", "y").Token
 		system := r.leaderOf(nodes[0], "system")
 		n := nodes[slices.IndexFunc(nodes, func(n *rigNode) bool { return n.id != system })]
-		if _, err := n.Query(r.ctx(10*time.Second), "notes", ReadQuery{Consistency: Stale, After: old}); err != nil {
+		if _, err := n.Query(r.ctx(10*time.Second), "notes", service.ReadQuery{Consistency: service.Stale, After: old}); err != nil {
 			t.Fatal(err)
 		}
 		for _, other := range nodes {
 			if other != n {
-				n.member.Faults.Cut(other.id, BothWays)
+				n.member.Faults.Cut(other.id, streamnet.BothWays)
 			}
 		}
-		ofNewGroup := ReadQuery{Consistency: Stale, After: Token{History: UUID{1}, Number: 1}}
+		ofNewGroup := service.ReadQuery{Consistency: service.Stale, After: service.Token{History: engine.UUID{1}, Number: 1}}
 		_, read := n.Query(r.ctx(time.Minute), "notes", ofNewGroup)
 		_, batched := queryInBatch(r, n, "notes", ofNewGroup)
 		_, wait := n.WaitAfter(r.ctx(time.Minute), "notes", ofNewGroup.After)
-		_, unknown := n.Query(r.ctx(time.Minute), "new", ReadQuery{})
+		_, unknown := n.Query(r.ctx(time.Minute), "new", service.ReadQuery{})
 		for i, err := range []error{read, batched, wait, unknown} {
 			if !errors.Is(err, engine.ErrNoQuorum) {
 				t.Errorf("request %d: %v", i, err)
 			}
 		}
 		for _, token := range ended { // it needs nobody for those that it has seen end
-			if _, err := n.Query(r.ctx(time.Minute), "notes", ReadQuery{Consistency: Stale, After: token}); !errors.Is(err, engine.ErrOtherHistory) {
+			if _, err := n.Query(r.ctx(time.Minute), "notes", service.ReadQuery{Consistency: service.Stale, After: token}); !errors.Is(err, engine.ErrOtherHistory) {
 				t.Errorf("after %v: %v", token, err)
 			}
 		}

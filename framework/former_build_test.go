@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
@@ -54,7 +55,7 @@ func (m *filedNotes) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Re
 
 // withKeptFiles has "a b" on n1 to n3, which have since got a build that would store "A B" and answer the same. n4 and n5 are empty.
 func withKeptFiles(t *testing.T, test func(*testing.T, *buildsRig)) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := &buildsRig{rig: newRig(t, driver), build: firstBuild}
 		r.tune = func(c *NodeConfig) {
 			build := r.build
@@ -90,7 +91,7 @@ func (r *buildsRig) awaitState(i int, want string) {
 func TestANewReplicaGetsTheFormerBuildsState(t *testing.T) {
 	withKeptFiles(t, func(t *testing.T, r *buildsRig) {
 		r.restart(r.build, 0, 1, 2) // the replicas remember the change
-		r.must(r.nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}))
+		r.must(r.nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n4"}))
 		r.awaitState(3, "a b")
 	})
 }
@@ -99,8 +100,8 @@ func TestARecoveryGetsTheFormerBuildsState(t *testing.T) {
 	withKeptFiles(t, func(t *testing.T, r *buildsRig) {
 		r.stop("n2")
 		r.must(RecoverGroup(t.Context(), RecoverConfig{
-			DataDir: r.nodes[1].dir, Group: "notes", Peers: []NodeID{"n2"}, AcceptLoss: true,
-			Engines: map[string]EngineDriver{"raft": r.driver}, Out: io.Discard,
+			DataDir: r.nodes[1].dir, Group: "notes", Peers: []engine.NodeID{"n2"}, AcceptLoss: true,
+			Engines: map[string]engine.Driver{"raft": r.driver}, Out: io.Discard,
 		}))
 		r.nodes[1] = r.start("n2")
 		r.awaitState(1, "a b")
@@ -108,7 +109,7 @@ func TestARecoveryGetsTheFormerBuildsState(t *testing.T) {
 			s, err := r.nodes[0].GroupStatus(r.ctx(time.Minute), "notes")
 			return err == nil && s.Incarnation > 0
 		})
-		r.must(r.nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}))
+		r.must(r.nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n4"}))
 		r.awaitState(3, "a b")
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
@@ -23,7 +23,7 @@ func checkDestroyAndCreateAnew(t *testing.T, r *rig) {
 	nodes := r.form(3)
 	first := r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "old")
-	if err := nodes[1].DestroyGroup(r.ctx(5*time.Second), "notes", "note"); !errors.Is(err, ErrInvalid) {
+	if err := nodes[1].DestroyGroup(r.ctx(5*time.Second), "notes", "note"); !errors.Is(err, engine.ErrInvalid) {
 		t.Fatalf("destroyed with a wrong name: %v", err)
 	}
 	// One node is down during the change.
@@ -31,10 +31,10 @@ func checkDestroyAndCreateAnew(t *testing.T, r *rig) {
 	if err := nodes[1].DestroyGroup(r.ctx(5*time.Second), "notes", "notes"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nodes[1].Propose(r.ctx(5*time.Second), "notes", Command{Data: []byte("x")}); !errors.Is(err, ErrNoSuchGroup) {
+	if _, err := nodes[1].Propose(r.ctx(5*time.Second), "notes", service.Command{Data: []byte("x")}); !errors.Is(err, engine.ErrNoSuchGroup) {
 		t.Fatalf("propose to a destroyed group: %v", err)
 	}
-	second, err := nodes[0].CreateGroup(r.ctx(5*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}})
+	second, err := nodes[0].CreateGroup(r.ctx(5*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id, nodes[1].id, nodes[2].id}})
 	if err != nil || second.ID == first.ID {
 		t.Fatalf("%s, %s: %v", first.ID, second.ID, err)
 	}
@@ -43,7 +43,7 @@ func checkDestroyAndCreateAnew(t *testing.T, r *rig) {
 	for _, n := range nodes {
 		r.eventually(n.name+" has the new group and no data of the old one", func() bool {
 			_, gone := os.Stat(filepath.Join(n.dir, "groups", first.ID.String()))
-			a, err := n.Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})
+			a, err := n.Query(r.ctx(time.Second), "notes", service.ReadQuery{Consistency: service.Stale})
 			return os.IsNotExist(gone) && err == nil && string(a.Value) == "new"
 		})
 	}
@@ -53,14 +53,14 @@ func TestEnsureWaitsForNodesAndNamesDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(1)
-		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 3}
+		spec := service.GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 3}
 		short, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 		defer cancel()
-		if _, err := nodes[0].Ensure(short, spec); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1") {
+		if _, err := nodes[0].Ensure(short, spec); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1") {
 			t.Fatalf("with one node: %v", err)
 		}
 		type answer struct {
-			info GroupInfo
+			info service.GroupInfo
 			err  error
 		}
 		got := make(chan answer, 3)
@@ -77,7 +77,7 @@ func TestEnsureWaitsForNodesAndNamesDifferences(t *testing.T) {
 			go ensure(n)
 			nodes = append(nodes, n)
 		}
-		ids := map[UUID]bool{}
+		ids := map[engine.UUID]bool{}
 		for range 3 {
 			a := <-got
 			if a.err != nil {
@@ -90,7 +90,7 @@ func TestEnsureWaitsForNodesAndNamesDifferences(t *testing.T) {
 		}
 		other := spec
 		other.Options = map[string]string{"log_store": "boltdb"}
-		if _, err := nodes[1].Ensure(r.ctx(5*time.Second), other); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `not set in the catalogue and "boltdb" in the configuration`) {
+		if _, err := nodes[1].Ensure(r.ctx(5*time.Second), other); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), `not set in the catalogue and "boltdb" in the configuration`) {
 			t.Fatalf("a configuration that differs: %v", err)
 		}
 	})
@@ -100,25 +100,25 @@ func TestInvalidSpecIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(1)
-		for want, spec := range map[string]GroupSpec{
+		for want, spec := range map[string]service.GroupSpec{
 			`engine "vsr" is not known here: expected one of raft`: {Name: "g", Engine: "vsr"},
 			`there is no machine "plugin:x"`:                       {Name: "g", Machine: "plugin:x"},
 			"unknown option bad":                                   {Name: "g", Options: map[string]string{"bad": "1"}},
 			`durability = "memory" is not offered`:                 {Name: "g", Durability: "memory"},
 			"5 replicas and the cluster has 1 live nodes":          {Name: "g", Replicas: 5},
-			"the catalogue's own":                                  {Name: SystemGroup, Replicas: 1},
+			"the catalogue's own":                                  {Name: service.SystemGroup, Replicas: 1},
 			"expected letters, digits":                             {Name: "a/b", Replicas: 1},
-			`no such node: "n7"`:                                   {Name: "g", Nodes: []NodeID{"n7"}},
+			`no such node: "n7"`:                                   {Name: "g", Nodes: []engine.NodeID{"n7"}},
 		} {
 			if spec.Machine == "" {
 				spec.Machine = "builtin:notes"
 			}
 			_, err := nodes[0].CreateGroup(r.ctx(5*time.Second), spec)
-			if err == nil || !strings.Contains(err.Error(), want) || HappenedOf(err) != No {
+			if err == nil || !strings.Contains(err.Error(), want) || engine.HappenedOf(err) != engine.No {
 				t.Errorf("%+v: %v", spec, err)
 			}
 		}
-		if _, err := nodes[0].Propose(r.ctx(5*time.Second), SystemGroup, Command{Data: []byte("{}")}); !errors.Is(err, ErrDenied) {
+		if _, err := nodes[0].Propose(r.ctx(5*time.Second), service.SystemGroup, service.Command{Data: []byte("{}")}); !errors.Is(err, engine.ErrDenied) {
 			t.Errorf("a client's command to the system group: %v", err)
 		}
 	})
@@ -131,7 +131,7 @@ func checkBackupHereNeedsNoQuorum(t *testing.T, r *rig) {
 	r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "kept")
 	leader, followers, others := hosts(t, r, nodes, "notes")
-	if _, err := others[0].BackupHere(r.ctx(time.Second), "notes", io.Discard); !errors.Is(err, ErrNoSuchGroup) {
+	if _, err := others[0].BackupHere(r.ctx(time.Second), "notes", io.Discard); !errors.Is(err, engine.ErrNoSuchGroup) {
 		t.Errorf("a node without a replica: %v", err)
 	}
 	r.eventually("the survivor has the command", func() bool {
@@ -155,7 +155,7 @@ func checkBackupHereNeedsNoQuorum(t *testing.T, r *rig) {
 	r.create(survivor, "notes", 3)
 	r.eventually("the new group has a leader that restores the backup", func() bool {
 		_, err := survivor.Restore(r.ctx(15*time.Second), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
-		if err != nil && !errors.Is(err, ErrNotLeader) {
+		if err != nil && !errors.Is(err, engine.ErrNotLeader) {
 			t.Fatal(err)
 		}
 		return err == nil
@@ -192,7 +192,7 @@ func checkBackupAndRestoreThroughAnyNode(t *testing.T, r *rig) {
 		}
 	}
 	cut := archive.Bytes()[:archive.Len()/2]
-	if _, err := others[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(cut), service.RestoreOptions{}); !errors.Is(err, ErrInvalid) {
+	if _, err := others[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(cut), service.RestoreOptions{}); !errors.Is(err, engine.ErrInvalid) {
 		t.Errorf("half a backup: %v", err)
 	}
 	if got := r.read(nodes[0], "notes"); got != "kept new" {
@@ -208,11 +208,11 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 		r.propose(nodes[0], "notes", "one")
 		_, _, others := hosts(t, r, nodes, "notes")
 		n := others[0]
-		id := SessionID{1, 2, 3}
-		if err := n.OpenSession(r.ctx(5*time.Second), "notes", id, SessionOptions{}); err != nil {
+		id := service.SessionID{1, 2, 3}
+		if err := n.OpenSession(r.ctx(5*time.Second), "notes", id, service.SessionOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		c := Command{Data: []byte("two"), Session: Session{ID: id, Seq: 1}}
+		c := service.Command{Data: []byte("two"), Session: service.Session{ID: id, Seq: 1}}
 		for try := range 2 {
 			got, err := n.Propose(r.ctx(5*time.Second), "notes", c)
 			if err != nil || string(got.Value) != "2" || got.Duplicate != (try == 1) {
@@ -222,12 +222,12 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 		if err := n.CloseSessionAs(r.ctx(5*time.Second), "notes", id, 0); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, ErrSessionExpired) {
+		if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, engine.ErrSessionExpired) {
 			t.Fatalf("a closed session: %v", err)
 		}
 		enough := errors.New("enough")
 		var seen []string
-		err := n.TailFrom(r.ctx(10*time.Second), "notes", service.Token{Number: 1}, func(e TailEntry) error {
+		err := n.TailFrom(r.ctx(10*time.Second), "notes", service.Token{Number: 1}, func(e service.TailEntry) error {
 			if seen = append(seen, fmt.Sprintf("%d:%s", e.Number, e.Data)); len(seen) == 2 {
 				return enough
 			}
@@ -247,9 +247,9 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 
 // slowToLead returns a driver that opens the group "notes" slowly: the replica becomes
 // leader, but New returns only after the test has closed the given channel.
-func slowToLead(d EngineDriver, opened <-chan struct{}) EngineDriver {
+func slowToLead(d engine.Driver, opened <-chan struct{}) engine.Driver {
 	open := d.New
-	d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+	d.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 		e, err := open(ctx, c)
 		if err != nil || c.Group.Name != "notes" {
 			return e, err
@@ -289,7 +289,7 @@ func TestBackupIsNotReadBeforeTheLeaderHasStarted(t *testing.T) {
 			all.Go(func() {
 				unread := bytes.NewReader(archive.Bytes())
 				_, err := n.Restore(r.ctx(10*time.Second), "notes", unread, service.RestoreOptions{})
-				if !errors.Is(err, ErrNotLeader) || HappenedOf(err) != No || unread.Len() != archive.Len() {
+				if !errors.Is(err, engine.ErrNotLeader) || engine.HappenedOf(err) != engine.No || unread.Len() != archive.Len() {
 					t.Errorf("through %s, %d of %d bytes unread: %v", n.name, unread.Len(), archive.Len(), err)
 				}
 			})
@@ -298,7 +298,7 @@ func TestBackupIsNotReadBeforeTheLeaderHasStarted(t *testing.T) {
 		open()
 		eventually.NoError(t, "the backup is restored", func() error {
 			_, err := nodes[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
-			if err != nil && !errors.Is(err, ErrNotLeader) {
+			if err != nil && !errors.Is(err, engine.ErrNotLeader) {
 				t.Fatal(err)
 			}
 			return err

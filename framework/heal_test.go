@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
@@ -32,7 +33,7 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 		gone, alive := nodes[i], nodes[(i+1)%4]
 		r.stop(gone.name)
 		r.eventually("all groups have three voters that run", func() bool {
-			for _, g := range []string{"notes", SystemGroup} {
+			for _, g := range []string{"notes", service.SystemGroup} {
 				s, err := alive.GroupStatus(r.ctx(5*time.Second), g)
 				if _, member := s.Membership.Find(gone.id); err != nil || member || s.Membership.Voters() < 3 || len(s.Problems) > 0 {
 					return false
@@ -48,7 +49,7 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 
 // Each survivor restarts, so the leader changes, and no process has seen the whole absence.
 func TestReplaceAfterCountsWhileTheClusterIsUp_extended(t *testing.T) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		for _, isOutage := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", outage ", isOutage), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { restartDuringReplaceAfter(newRig(t, driver), isOutage) })
@@ -62,7 +63,7 @@ func restartDuringReplaceAfter(r *rig, isOutage bool) {
 	r.tune = func(c *NodeConfig) { c.ReplaceAfter, c.Tick, c.SystemReplicas = replaceAfter, 250*time.Millisecond, 3 }
 	nodes := r.form(4)
 	r.atLevel(level.Max, nodes...)
-	placed := r.status(nodes[0], SystemGroup).Placed
+	placed := r.status(nodes[0], service.SystemGroup).Placed
 	i := slices.IndexFunc(nodes, func(n *rigNode) bool { return slices.Contains(placed, n.id) })
 	dead, died := nodes[i], time.Now()
 	nodes = slices.Delete(nodes, i, i+1)
@@ -82,7 +83,7 @@ func restartDuringReplaceAfter(r *rig, isOutage bool) {
 	}
 	isReplacedAt := func(d time.Duration) bool {
 		time.Sleep(time.Until(died.Add(d)))
-		return !slices.Contains(r.status(nodes[0], SystemGroup).Placed, dead.id)
+		return !slices.Contains(r.status(nodes[0], service.SystemGroup).Placed, dead.id)
 	}
 	early, due, late := isReplacedAt(replaceAfter-time.Second), isReplacedAt(replaceAfter*3/2-time.Second), isReplacedAt(2*replaceAfter)
 	if early || due == isOutage || !late {
@@ -98,7 +99,7 @@ func TestFounderThatNeverRegistered_extended(t *testing.T) {
 				r := newRig(t, vsrengine.Driver())
 				r.tune = func(c *NodeConfig) { c.ReplaceAfter = replaceAfter }
 				a, b, lost := r.start("n1"), r.start("n2"), r.start("n3")
-				founders := []NodeID{a.id, b.id, lost.id}
+				founders := []engine.NodeID{a.id, b.id, lost.id}
 				r.stop(lost.name)
 				for _, n := range []*rigNode{a, b} {
 					r.must(n.Form(r.ctx(time.Minute), catalogue.ClusterID(founders), founders))
@@ -108,9 +109,9 @@ func TestFounderThatNeverRegistered_extended(t *testing.T) {
 				r.must(spare.Join(r.ctx(time.Minute), a.Cluster()))
 				r.registered(spare)
 				r.eventually("the system group is rid of the lost founder", func() bool {
-					s := r.status(a, SystemGroup)
+					s := r.status(a, service.SystemGroup)
 					if replaceAfter == 0 && strings.Contains(strings.Join(s.Problems, ""), "'diarchy group remove system "+string(lost.id)+"'") {
-						_ = a.ChangeMembership(r.ctx(time.Minute), SystemGroup, service.ChangeRequest{Op: engine.Remove, Node: string(lost.id)})
+						_ = a.ChangeMembership(r.ctx(time.Minute), service.SystemGroup, service.ChangeRequest{Op: engine.Remove, Node: string(lost.id)})
 					}
 					_, member := s.Membership.Find(lost.id)
 					return !member && s.Membership.Voters() >= 2 && !slices.Contains(s.Placed, lost.id)
@@ -127,13 +128,13 @@ func TestMoveEndsWhenItsNewNodeIsGone_extended(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := r.form(4)
 		r.atLevel(level.Max, nodes...)
-		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
 		r.must(err)
 		for _, n := range nodes[:3] {
-			n.member.Faults.Cut(nodes[3].id, BothWays)
+			n.member.Faults.Cut(nodes[3].id, streamnet.BothWays)
 		}
 		r.eventually("n1 reaches a leader of the catalogue", func() bool {
-			_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "other", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+			_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), service.GroupSpec{Name: "other", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id}, Replicas: 1})
 			return err == nil
 		})
 		ctx := r.ctx(5 * time.Minute)

@@ -18,7 +18,7 @@ import (
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
-func (r *rig) status(n *rigNode, group string) GroupStatus {
+func (r *rig) status(n *rigNode, group string) service.GroupStatus {
 	r.t.Helper()
 	s, err := n.GroupStatus(r.ctx(5*time.Second), group)
 	r.must(err)
@@ -37,7 +37,7 @@ func wellCluster(r *rig, count int) []*rigNode {
 	r.t.Helper()
 	nodes := r.form(count)
 	r.atLevel(level.Max, nodes...)
-	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
+	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
 	r.must(err)
 	r.eventually("all is well", func() bool {
 		return !slices.ContainsFunc(r.health(nodes[0]).Problems, func(p service.Problem) bool { return p.Name != "even-voters" })
@@ -57,7 +57,7 @@ func TestDrainsAtOnceKeepTheVoters(t *testing.T) {
 				switch _, err := n.DrainNode(ctx, service.DrainRequest{Node: n.name}); {
 				case err == nil:
 					moved.Add(1)
-				case errors.Is(err, ErrConflict):
+				case errors.Is(err, engine.ErrConflict):
 					refused.Add(1)
 				}
 			})
@@ -76,7 +76,7 @@ func TestInterruptedMoveIsFinishedByTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := wellCluster(r, 4)
-		if err := nodes[1].Replace(r.ctx(time.Second), "notes", "n3", "n4", false); HappenedOf(err) != Maybe {
+		if err := nodes[1].Replace(r.ctx(time.Second), "notes", "n3", "n4", false); engine.HappenedOf(err) != engine.Maybe {
 			t.Fatalf("a replacement with less time than a promotion takes: %v", err)
 		}
 		r.eventually("the replica has moved", func() bool {
@@ -91,7 +91,7 @@ func TestRemovingTheNewReplicaCallsAMoveOff_extended(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := wellCluster(r, 4)
 		_ = nodes[0].Replace(r.ctx(time.Second), "notes", "n3", "n4", false)
-		r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: "n4"}))
+		r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.Remove, Node: "n4"}))
 		time.Sleep(time.Minute) // in the bubble: nobody goes on
 		if s := r.status(nodes[0], "notes"); len(s.Problems) > 0 || s.Health.Voters != 3 || slices.Contains(s.Placed, nodes[3].id) {
 			t.Errorf("%d voters on %v: %q", s.Health.Voters, s.Placed, s.Problems)
@@ -131,7 +131,7 @@ func TestDiskOfAnIdleGroup_extended(t *testing.T) {
 
 		disk.Set(engine.DiskFault{Slow: 300 * time.Millisecond})
 		r.eventually("the leader gives way", func() bool { return r.status(nodes[1], "notes").Leader != nodes[0].id })
-		if err := nodes[1].Transfer(r.ctx(time.Minute), "notes", "n1"); !errors.Is(err, ErrNotCaughtUp) {
+		if err := nodes[1].Transfer(r.ctx(time.Minute), "notes", "n1"); !errors.Is(err, engine.ErrNotCaughtUp) {
 			t.Errorf("a transfer to the slow disk: %v", err)
 		}
 		if h := r.health(nodes[1]); h.Well || len(h.Nodes[2].NeededBy) > 0 {
@@ -140,7 +140,7 @@ func TestDiskOfAnIdleGroup_extended(t *testing.T) {
 
 		disk.Set(engine.DiskFault{Slow: time.Hour})
 		r.eventually("n3 cannot stop", func() bool { return slices.Contains(r.health(nodes[1]).Nodes[2].NeededBy, "notes") })
-		if err := nodes[1].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: "n3"}); !errors.Is(err, ErrWouldLoseQuorum) {
+		if err := nodes[1].ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: engine.Remove, Node: "n3"}); !errors.Is(err, engine.ErrWouldLoseQuorum) {
 			t.Errorf("removing a voter that is needed: %v", err)
 		}
 		if why := nodes[0].Unready(r.ctx(time.Minute), service.ForRestart); len(why) == 0 {
@@ -153,7 +153,7 @@ func TestStoppedGroupFailsOnlyTheOldProbe_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := wellCluster(r, 3)
-		_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "pair", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[2].id}, Replicas: 2})
+		_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "pair", Machine: "builtin:notes", Nodes: []engine.NodeID{nodes[0].id, nodes[2].id}, Replicas: 2})
 		r.must(err)
 		unready := func(q service.Question) string { return strings.Join(nodes[0].Unready(r.ctx(time.Minute), q), "; ") }
 		r.eventually("the node is ready", func() bool { return unready(service.ForAll) == "" })
@@ -173,7 +173,7 @@ func TestNewGroupIsNoProblem(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, driver)
 				nodes := wellCluster(r, 3)
-				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
+				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
 				r.must(err)
 				r.eventually("the group has formed", func() bool {
 					h := r.health(nodes[0])

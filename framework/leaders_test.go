@@ -10,11 +10,12 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-func (r *rig) leaderOf(through *rigNode, group string) NodeID {
+func (r *rig) leaderOf(through *rigNode, group string) engine.NodeID {
 	r.t.Helper()
 	s, err := through.GroupStatus(r.ctx(5*time.Second), group)
 	if err != nil {
@@ -59,7 +60,7 @@ func TestLeadersAreBalanced(t *testing.T) {
 			r.eventually("n1 leads "+name, func() bool { return nodes[0].Transfer(r.ctx(5*time.Second), name, "n1") == nil })
 		}
 		r.eventually("no node leads many more groups than another", func() bool {
-			led := map[NodeID]int{}
+			led := map[engine.NodeID]int{}
 			for i := range groups {
 				led[r.leaderOf(nodes[0], fmt.Sprintf("g%d", i))]++
 			}

@@ -13,7 +13,10 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // formatOf reads a node's feature level from its directory, as an earlier release would.
@@ -41,7 +44,7 @@ func (r *rig) atLevel(want int, nodes ...*rigNode) {
 }
 
 // newOldRig returns a rig whose cluster is formed at feature level 1.
-func newOldRig(t *testing.T, driver EngineDriver) *rig {
+func newOldRig(t *testing.T, driver engine.Driver) *rig {
 	r := newRig(t, driver)
 	r.cluster.ReportLevel(1)
 	return r
@@ -162,7 +165,7 @@ func TestStoppingANodeThatAGroupNeeds(t *testing.T) {
 			}
 			return out
 		}
-		both := []string{"notes", SystemGroup}
+		both := []string{"notes", service.SystemGroup}
 		r.eventually("no node is needed while all run", func() bool {
 			by := needed(nodes[0])
 			return len(by) == 3 && len(by["n1"])+len(by["n2"])+len(by["n3"]) == 0
@@ -186,9 +189,9 @@ func TestAbsentFounderHoldsTheLevelBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		nodes := []*rigNode{r.start("n1"), r.start("n2")}
-		ids := []NodeID{nodes[0].id, nodes[1].id, late}
+		ids := []engine.NodeID{nodes[0].id, nodes[1].id, late}
 		for _, n := range nodes {
-			if err := n.Form(r.ctx(5*time.Second), ClusterID(ids), ids); err != nil {
+			if err := n.Form(r.ctx(5*time.Second), catalogue.ClusterID(ids), ids); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -198,7 +201,7 @@ func TestAbsentFounderHoldsTheLevelBack(t *testing.T) {
 			t.Fatalf("FinishUpgrade without a founder: %v", err)
 		}
 		n3 := r.start("n3")
-		if err := n3.Form(r.ctx(5*time.Second), ClusterID(ids), ids); err != nil {
+		if err := n3.Form(r.ctx(5*time.Second), catalogue.ClusterID(ids), ids); err != nil {
 			t.Fatal(err)
 		}
 		r.atLevel(level.Max, nodes[0], nodes[1], n3)
@@ -210,7 +213,7 @@ func TestAbsentFounderHoldsTheLevelBack(t *testing.T) {
 func TestGroupThatEarlierReleasesCannotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		driver := newSharedWorld().driver()
-		driver.CheckConfig = func(c EngineConfig) error {
+		driver.CheckConfig = func(c engine.Config) error {
 			if c.Options["new"] != "" && c.Level == 1 {
 				return errors.New("option new is not known to earlier releases")
 			}
@@ -219,7 +222,7 @@ func TestGroupThatEarlierReleasesCannotRead(t *testing.T) {
 		r := newOldRig(t, driver)
 		r.tune = func(c *NodeConfig) { c.ManualUpgrade = true }
 		n := r.form(3)[0]
-		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 1, Options: map[string]string{"new": "x"}}
+		spec := service.GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 1, Options: map[string]string{"new": "x"}}
 		if _, err := n.CreateGroup(r.ctx(15*time.Second), spec); err == nil || !strings.Contains(err.Error(), "earlier releases") {
 			t.Fatalf("created before the upgrade was finished: %v", err)
 		}

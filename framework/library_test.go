@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -31,7 +32,7 @@ func TestStatusNamesBuildsWhoseLibraryLosesCommits(t *testing.T) {
 		"python": "CPython 3.11.2, SQLite 3.40.1", "renewed": "CPython 3.11.2, SQLite 3.40.1", "go": "go1.26.0, SQLite 3.51.0",
 		"node": "Node 24.16.0, ICU, SQLite 3.51.2", "fixed": "Node 24.16.0, SQLite 3.51.3", "foreign": "",
 	}
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.tune = func(c *NodeConfig) {
 			c.Machines = func(group, _ string) (fsm.Factory, error) {

@@ -21,10 +21,10 @@ func TestKeysAndLimitsNeedTheirLevel(t *testing.T) {
 		n := r.form(3)[0]
 		r.create(n, "notes", 3)
 		ctx := r.ctx(time.Minute)
-		_, created := n.CreateGroup(ctx, GroupSpec{Name: "limited", Machine: "builtin:notes", Limits: Limits{Keys: 5}})
+		_, created := n.CreateGroup(ctx, service.GroupSpec{Name: "limited", Machine: "builtin:notes", Limits: service.Limits{Keys: 5}})
 		_, proposed := n.Propose(ctx, "notes", service.Command{Key: service.IdempotencyKey{Name: "a"}})
-		for i, err := range []error{created, proposed, n.CheckKeys(ctx), n.SetLimits(ctx, "notes", Limits{Sessions: 20_000})} {
-			if !errors.Is(err, ErrUnsupported) {
+		for i, err := range []error{created, proposed, n.CheckKeys(ctx), n.SetLimits(ctx, "notes", service.Limits{Sessions: 20_000})} {
+			if !errors.Is(err, engine.ErrUnsupported) {
 				t.Errorf("%d: %v", i, err)
 			}
 		}
@@ -37,7 +37,7 @@ func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
 		nodes := r.form(3)
 		n, ctx := nodes[0], r.ctx(5*time.Minute)
 		r.atLevel(level.Max, nodes...)
-		configured := GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: Limits{Keys: 1, Sessions: 50}}
+		configured := service.GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: service.Limits{Keys: 1, Sessions: 50}}
 		_, err := n.Ensure(ctx, configured)
 		r.must(err)
 		expect := func(key string, want error) {
@@ -50,8 +50,8 @@ func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
 			}
 		}
 		expect("a", nil)
-		for _, refused := range []Limits{{Keys: 9, Sessions: 49}, {Keys: 9, CommandBytes: 2 << 20}, {Keys: -1}, {Keys: 9, ResultBytes: 1 << 30}} {
-			if err := n.SetLimits(ctx, "notes", refused); !errors.Is(err, ErrInvalid) {
+		for _, refused := range []service.Limits{{Keys: 9, Sessions: 49}, {Keys: 9, CommandBytes: 2 << 20}, {Keys: -1}, {Keys: 9, ResultBytes: 1 << 30}} {
+			if err := n.SetLimits(ctx, "notes", refused); !errors.Is(err, engine.ErrInvalid) {
 				t.Errorf("%+v: %v", refused, err)
 			}
 		}
@@ -60,7 +60,7 @@ func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
 			s, err := n.GroupStatus(ctx, "notes")
 			return err == nil && len(s.Health.Problems) == 1 && s.Health.Problems[0].Command == "diarchy group limits notes --keys 2"
 		})
-		r.must(n.SetLimits(ctx, "notes", Limits{Keys: 2, Sessions: 60}))
+		r.must(n.SetLimits(ctx, "notes", service.Limits{Keys: 2, Sessions: 60}))
 		expect("b", nil)
 		if g, err := n.Ensure(ctx, configured); err != nil || g.Limits.Sessions != 60 || g.OriginalLimits().Sessions != 50 {
 			t.Errorf("with the old configuration: %+v, %v", g, err)
@@ -74,7 +74,7 @@ func TestKeysAreNotFullForARemovedCaller(t *testing.T) {
 		nodes := r.form(3)
 		n, ctx := nodes[0], r.ctx(5*time.Minute)
 		r.atLevel(level.Max, nodes...)
-		_, err := n.Ensure(ctx, GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: Limits{Keys: 10}})
+		_, err := n.Ensure(ctx, service.GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: service.Limits{Keys: 10}})
 		r.must(err)
 		fill := func(caller, keys string) {
 			r.must(n.SetAccess(ctx, service.Grant{Name: caller, Certificate: caller, Rules: []service.AccessRule{{Right: service.MayWrite, Groups: "*"}}}))
@@ -105,8 +105,8 @@ func TestEmptyGroupGetsTheLimitsOfItsBackup(t *testing.T) {
 		nodes := r.form(3)
 		n, ctx := nodes[0], r.ctx(5*time.Minute)
 		r.atLevel(level.Max, nodes...)
-		for name, limits := range map[string]Limits{"old": {KeySeconds: 86_400, Keys: 5}, "new": {KeySeconds: 1, Keys: 9}} {
-			_, err := n.Ensure(ctx, GroupSpec{Name: name, Machine: "builtin:notes", Limits: limits})
+		for name, limits := range map[string]service.Limits{"old": {KeySeconds: 86_400, Keys: 5}, "new": {KeySeconds: 1, Keys: 9}} {
+			_, err := n.Ensure(ctx, service.GroupSpec{Name: name, Machine: "builtin:notes", Limits: limits})
 			r.must(err)
 		}
 		order := service.Command{Data: []byte("a"), Key: service.IdempotencyKey{Name: "a"}}
@@ -126,7 +126,7 @@ func TestEmptyGroupGetsTheLimitsOfItsBackup(t *testing.T) {
 			if l := s.Limits; !got.Duplicate || l.KeySeconds != seconds || l.Keys != 9 {
 				t.Fatalf("%+v with %+v", got, l)
 			}
-			r.must(n.SetLimits(ctx, "new", Limits{KeySeconds: 600}))
+			r.must(n.SetLimits(ctx, "new", service.Limits{KeySeconds: 600}))
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
@@ -26,7 +27,7 @@ type linkRig struct {
 }
 
 func withLinks(t *testing.T, tune func(*NodeConfig), test func(*linkRig)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &linkRig{rig: newRig(t, driver)}
@@ -50,7 +51,7 @@ func (r *linkRig) transfer(group string, to int) {
 	})
 }
 
-func (r *linkRig) term(node int, group string) Term {
+func (r *linkRig) term(node int, group string) engine.Term {
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
 	return r.nodes[node].AwaitLeading(over, group, 0)
@@ -85,7 +86,7 @@ func (r *linkRig) writeSized(node, bytes int) (stop func()) {
 	stop = sync.OnceFunc(notify.Go(context.Background(), func(ctx context.Context) {
 		for notify.Sleep(ctx, 100*time.Millisecond) {
 			one, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
-			_, _ = r.nodes[node].Propose(one, "notes", Command{Data: make([]byte, bytes)})
+			_, _ = r.nodes[node].Propose(one, "notes", service.Command{Data: make([]byte, bytes)})
 			cancel()
 		}
 	}))
@@ -241,7 +242,7 @@ func TestFollowerThatLacksOneEntryIsBehind_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		undo := r.cluster.Inject(memnet.Fault{From: []string{"n1", "n2"}, To: []string{"n3"}, OneWay: true, Quality: memnet.Quality{MTU: 1400}})
 		for _, bytes := range []int{4000, 1} {
-			if _, err := r.nodes[0].Propose(r.ctx(5*time.Second), "notes", Command{Data: make([]byte, bytes)}); err != nil {
+			if _, err := r.nodes[0].Propose(r.ctx(5*time.Second), "notes", service.Command{Data: make([]byte, bytes)}); err != nil {
 				r.t.Fatal(err)
 			}
 			time.Sleep(20 * time.Second)

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
 // returnOfFormerMajority lets n2 and n3 come back when their groups have been recovered, and have moved to a node that
 // they have never shared a group with. They reach only that node, which is not among those that they keep greeting.
-func returnOfFormerMajority(t *testing.T, driver EngineDriver, size int, wereStopped bool) {
+func returnOfFormerMajority(t *testing.T, driver engine.Driver, size int, wereStopped bool) {
 	r := &rollRig{rig: newRig(t, driver)}
 	r.tune = func(c *NodeConfig) { c.Tick = time.Second }
 	r.nodes = r.form(3)
@@ -44,9 +46,9 @@ func returnOfFormerMajority(t *testing.T, driver EngineDriver, size int, wereSto
 	}
 	r.cluster.Cut(former, rest)
 	heal := r.cluster.Cut(former, []string{heir.name})
-	r.recoverFirst("notes", SystemGroup)
+	r.recoverFirst("notes", service.SystemGroup)
 	history := r.propose(r.nodes[0], "notes", "recovered").Token.History
-	for _, group := range []string{"notes", SystemGroup} {
+	for _, group := range []string{"notes", service.SystemGroup} {
 		r.must(r.nodes[0].Replace(r.ctx(3*time.Minute), group, "n1", heir.name, false))
 	}
 	r.stop("n1")
@@ -75,7 +77,7 @@ func farthestFrom(some, all []*rigNode) (farthest *rigNode) {
 func TestFormerMajorityReturnsAmongStrangers_long(t *testing.T) {
 	for name, wereStopped := range map[string]bool{"stopped": true, "cut off": false} {
 		t.Run(name, func(t *testing.T) {
-			onBothEngines(t, func(t *testing.T, driver EngineDriver) { returnOfFormerMajority(t, driver, 24, wereStopped) })
+			onBothEngines(t, func(t *testing.T, driver engine.Driver) { returnOfFormerMajority(t, driver, 24, wereStopped) })
 		})
 	}
 }

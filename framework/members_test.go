@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -27,7 +28,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 	}
 	r.propose(nodes[0], "notes", "without")
 	early := make(chan error, 1) // result of a call that is made before the node is back
-	go func() { early <- nodes[1].Replace(r.ctx(30*time.Second), SystemGroup, "n3", "n3", false) }()
+	go func() { early <- nodes[1].Replace(r.ctx(30*time.Second), service.SystemGroup, "n3", "n3", false) }()
 	time.Sleep(3 * time.Second) // simulated: the call has found the old node under that name
 	fresh := r.start("n3")
 	if fresh.id == old {
@@ -51,8 +52,8 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 	r.eventually("the node is ready, but not for the next restart", func() bool {
 		return unready(service.ForAll) == "" && strings.Contains(unready(service.ForRestart), "diarchy group replace notes n3 n3")
 	})
-	for _, group := range []string{"notes", SystemGroup} {
-		if group != SystemGroup { // there the early call has done it
+	for _, group := range []string{"notes", service.SystemGroup} {
+		if group != service.SystemGroup { // there the early call has done it
 			r.must(fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false))
 		}
 		var refusal error
@@ -60,7 +61,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 			refusal = fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false)
 			return refusal != nil
 		})
-		if !errors.Is(refusal, ErrConflict) || HappenedOf(refusal) != No {
+		if !errors.Is(refusal, engine.ErrConflict) || engine.HappenedOf(refusal) != engine.No {
 			t.Fatalf("replace of a voter that runs in %s: %v", group, refusal)
 		}
 		// A repeated call succeeds and changes nothing.
@@ -72,7 +73,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 			t.Fatal(err)
 		}
 		m, ok := status.Membership.Find(fresh.id)
-		if _, stays := status.Membership.Find(old); !ok || m.Suffrage != Voter || stays || status.Membership.Voters() != 3 {
+		if _, stays := status.Membership.Find(old); !ok || m.Suffrage != engine.Voter || stays || status.Membership.Voters() != 3 {
 			t.Fatalf("%s: %+v", group, status.Membership)
 		}
 	}
@@ -83,7 +84,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 	r.eventually("the restart may go on", func() bool { return unready(service.ForRestart) == "" })
 	r.propose(fresh, "notes", "after")
 	r.eventually("the new replica has everything", func() bool {
-		a, err := fresh.Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})
+		a, err := fresh.Query(r.ctx(time.Second), "notes", service.ReadQuery{Consistency: service.Stale})
 		return err == nil && string(a.Value) == "before without after"
 	})
 }
@@ -100,7 +101,7 @@ func TestTwoNodesWithTheSameName(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = twin.AwaitRegistered(r.ctx(15 * time.Second))
-		if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), string(nodes[1].id)) {
+		if !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), string(nodes[1].id)) {
 			t.Fatalf("a second n2: %v", err)
 		}
 	})
@@ -127,25 +128,25 @@ func TestDataDirBelongsToOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(1)
-		if _, err := LoadNodeID(nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
+		if _, err := LoadNodeID(nodes[0].dir); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
 			t.Errorf("a second process: %v", err)
 		}
 		r.stop("n1")
-		if _, err := r.tryStart("other", nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `belongs to node "n1"`) {
+		if _, err := r.tryStart("other", nodes[0].dir); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), `belongs to node "n1"`) {
 			t.Errorf("another name: %v", err)
 		}
 		c := NodeConfig{
 			ID: "00000000-0000-4000-8000-000000000000", Name: "n1", DataDir: nodes[0].dir, Streams: nodes[0].member.Streams,
-			Engines: map[string]EngineDriver{"raft": r.driver},
+			Engines: map[string]engine.Driver{"raft": r.driver},
 		}
-		if _, err := OpenNode(context.Background(), c); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to node "+string(nodes[0].id)) {
+		if _, err := OpenNode(context.Background(), c); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "belongs to node "+string(nodes[0].id)) {
 			t.Errorf("another id: %v", err)
 		}
 		n := r.start("n1")
 		if n.id != nodes[0].id {
 			t.Errorf("the node's id has changed")
 		}
-		if err := n.Join(r.ctx(time.Second), UUID{1}); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to cluster "+n.Cluster().String()) {
+		if err := n.Join(r.ctx(time.Second), engine.UUID{1}); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "belongs to cluster "+n.Cluster().String()) {
 			t.Errorf("another cluster: %v", err)
 		}
 		if err := os.Chmod(n.dir, 0o777); err != nil {
@@ -163,9 +164,9 @@ func checkMembershipByName(t *testing.T, r *rig) {
 	r.propose(nodes[0], "notes", "x")
 	leader, followers, others := hosts(t, r, nodes, "notes")
 	spare := others[0]
-	change := func(op ChangeOp, node string) {
+	change := func(op engine.ChangeOp, node string) {
 		t.Helper()
-		if err := spare.ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: op, Node: node}); err != nil {
+		if err := spare.ChangeMembership(r.ctx(20*time.Second), "notes", service.ChangeRequest{Op: op, Node: node}); err != nil {
 			t.Fatalf("%s %s: %v", op, node, err)
 		}
 	}
@@ -181,20 +182,20 @@ func checkMembershipByName(t *testing.T, r *rig) {
 		}
 		return m.Suffrage.String()
 	}
-	change(AddLearner, spare.name)
-	change(AddLearner, spare.name) // a repeated change is a success
+	change(engine.AddLearner, spare.name)
+	change(engine.AddLearner, spare.name) // a repeated change is a success
 	if got := suffrage(spare); got != "learner" {
 		t.Fatalf("%s is %s", spare.name, got)
 	}
-	change(Promote, spare.name)
-	change(Demote, followers[0].name)
+	change(engine.Promote, spare.name)
+	change(engine.Demote, followers[0].name)
 	if got := suffrage(spare) + " " + suffrage(followers[0]); got != "voter learner" {
 		t.Fatal(got)
 	}
-	change(Remove, leader.name) // the leader hands leadership over first
+	change(engine.Remove, leader.name) // the leader hands leadership over first
 	r.eventually("the removed replica stops", func() bool {
 		_, err := leader.LocalStatus("notes")
-		return errors.Is(err, ErrNoSuchGroup)
+		return errors.Is(err, engine.ErrNoSuchGroup)
 	})
 	if got := suffrage(leader); got != "none" {
 		t.Fatalf("the removed leader is a %s", got)
@@ -208,14 +209,14 @@ func checkMembershipByName(t *testing.T, r *rig) {
 	if _, err := leader.LocalStatus("notes"); err == nil {
 		t.Fatal("the removed replica has started again")
 	}
-	if err := spare.ChangeMembership(r.ctx(time.Second), "notes", ChangeRequest{Op: Promote, Node: "n9"}); !errors.Is(err, ErrNoSuchNode) {
+	if err := spare.ChangeMembership(r.ctx(time.Second), "notes", service.ChangeRequest{Op: engine.Promote, Node: "n9"}); !errors.Is(err, engine.ErrNoSuchNode) {
 		t.Fatalf("promote an unknown node: %v", err)
 	}
 	for op, err := range map[string]error{ // as from a variable that is not set
-		"remove":  spare.ChangeMembership(r.ctx(5*time.Second), "notes", ChangeRequest{Op: Remove}),
+		"remove":  spare.ChangeMembership(r.ctx(5*time.Second), "notes", service.ChangeRequest{Op: engine.Remove}),
 		"replace": spare.Replace(r.ctx(5*time.Second), "notes", "", leader.name, false),
 	} {
-		if !errors.Is(err, ErrNoSuchNode) {
+		if !errors.Is(err, engine.ErrNoSuchNode) {
 			t.Fatalf("%s a node without a name: %v", op, err)
 		}
 	}
@@ -252,8 +253,8 @@ func TestGroupStatusNamesProblems(t *testing.T) {
 		if got := problems(); !strings.Contains(got, "start n2 or n3") || strings.Contains(got, "at risk") {
 			t.Errorf("two down: %s", got)
 		}
-		_, err := nodes[0].Propose(r.ctx(500*time.Millisecond), "notes", Command{Data: []byte("y")})
-		if err == nil || HappenedOf(err) != No {
+		_, err := nodes[0].Propose(r.ctx(500*time.Millisecond), "notes", service.Command{Data: []byte("y")})
+		if err == nil || engine.HappenedOf(err) != engine.No {
 			t.Errorf("propose without a quorum: %v", err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/prometheus/client_golang/prometheus"
@@ -86,8 +87,8 @@ func checkFormCreateAndForward(t *testing.T, r *rig) {
 	if again := r.create(nodes[0], "notes", 3); again.ID != info.ID {
 		t.Errorf("another group: %s and %s", again.ID, info.ID)
 	}
-	_, err := nodes[0].CreateGroup(r.ctx(5*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 1})
-	if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "replicas is 3 and not 1") {
+	_, err := nodes[0].CreateGroup(r.ctx(5*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 1})
+	if !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "replicas is 3 and not 1") {
 		t.Errorf("a group that differs: %v", err)
 	}
 }
@@ -123,9 +124,9 @@ func TestNoForwardNamesTheLeadersClientAddress(t *testing.T) {
 		leader, followers, others := hosts(t, r, nodes, "notes")
 		for _, n := range append(followers, others...) {
 			r.propose(n, "notes", "so that the node knows the leader")
-			_, err := n.Propose(r.ctx(5*time.Second), "notes", Command{Data: []byte("y"), NoForward: true})
-			var e *Error
-			if !errors.As(err, &e) || e.Code != CodeNotLeader || e.Happened != No || e.LeaderAddr != "client-of-"+leader.name {
+			_, err := n.Propose(r.ctx(5*time.Second), "notes", service.Command{Data: []byte("y"), NoForward: true})
+			var e *engine.Error
+			if !errors.As(err, &e) || e.Code != engine.CodeNotLeader || e.Happened != engine.No || e.LeaderAddr != "client-of-"+leader.name {
 				t.Errorf("through %s: %+v", n.name, e)
 			}
 		}
@@ -142,11 +143,11 @@ func checkEachAsyncProposalIsAnsweredOnce(t *testing.T, r *rig) {
 		told := map[int]int{}
 		var wg sync.WaitGroup
 		wg.Add(count)
-		cs := make([]Command, count)
+		cs := make([]service.Command, count)
 		for i := range cs {
 			cs[i].Data = fmt.Appendf(nil, "%s-%d", n.name, i)
 		}
-		n.ProposeAsync(r.ctx(20*time.Second), "notes", cs, func(i int, _ Receipt, err error) {
+		n.ProposeAsync(r.ctx(20*time.Second), "notes", cs, func(i int, _ service.Receipt, err error) {
 			mu.Lock()
 			told[i]++
 			mu.Unlock()
@@ -176,7 +177,7 @@ func checkRestartWithNewAddresses(t *testing.T, r *rig) {
 	}
 	for i, n := range nodes {
 		nodes[i] = r.start(n.name)
-		if nodes[i].Cluster() == (UUID{}) {
+		if nodes[i].Cluster() == (engine.UUID{}) {
 			t.Fatalf("%s has no cluster after the restart", n.name)
 		}
 	}
@@ -199,20 +200,20 @@ func checkGroupsServeWithoutTheSystemGroup(t *testing.T, r *rig) {
 	nodes := r.form(5)
 	var without []*rigNode // nodes that have no replica of the system group
 	for _, n := range nodes {
-		if !slices.Contains(n.Self().Groups, SystemGroup) {
+		if !slices.Contains(n.Self().Groups, service.SystemGroup) {
 			without = append(without, n)
 		}
 	}
 	if len(without) != 3 {
 		t.Fatalf("%d nodes are without the system group", len(without))
 	}
-	spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{without[0].id, without[1].id, without[2].id}}
+	spec := service.GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []engine.NodeID{without[0].id, without[1].id, without[2].id}}
 	if _, err := without[0].CreateGroup(r.ctx(10*time.Second), spec); err != nil {
 		t.Fatal(err)
 	}
 	r.propose(without[0], "notes", "before")
 	for _, n := range nodes {
-		if slices.Contains(n.Self().Groups, SystemGroup) {
+		if slices.Contains(n.Self().Groups, service.SystemGroup) {
 			r.stop(n.name)
 		}
 	}
@@ -228,7 +229,7 @@ func checkGroupsServeWithoutTheSystemGroup(t *testing.T, r *rig) {
 	if got := r.read(without[0], "notes"); got != "before during after" {
 		t.Errorf("%q", got)
 	}
-	_, err := without[0].CreateGroup(r.ctx(2*time.Second), GroupSpec{Name: "more", Machine: "builtin:notes", Replicas: 1})
+	_, err := without[0].CreateGroup(r.ctx(2*time.Second), service.GroupSpec{Name: "more", Machine: "builtin:notes", Replicas: 1})
 	if err == nil {
 		t.Error("a group was created without the catalogue")
 	}
@@ -251,7 +252,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, n := range nodes {
 			wg.Go(func() {
-				err := n.TailFrom(ctx, "notes", service.Token{}, func(TailEntry) error { return nil })
+				err := n.TailFrom(ctx, "notes", service.Token{}, func(service.TailEntry) error { return nil })
 				if err == nil {
 					t.Error("a tail ended without an error")
 				}
@@ -263,7 +264,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		}
 		cancel()
 		wg.Wait()
-		if _, err := nodes[0].Propose(context.Background(), "notes", Command{Data: []byte("x")}); err == nil {
+		if _, err := nodes[0].Propose(context.Background(), "notes", service.Command{Data: []byte("x")}); err == nil {
 			t.Error("a closed node accepted a command")
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/node/replica"
@@ -24,7 +25,7 @@ import (
 func (r *rig) exportLocal(n *rigNode, group string) (string, error) {
 	r.t.Helper()
 	var file bytes.Buffer
-	c := ExportConfig{DataDir: n.dir, Group: group, TempDir: r.t.TempDir(), Engines: map[string]EngineDriver{"raft": r.driver}}
+	c := ExportConfig{DataDir: n.dir, Group: group, TempDir: r.t.TempDir(), Engines: map[string]engine.Driver{"raft": r.driver}}
 	if _, _, err := ExportLocal(r.t.Context(), c, &file); err != nil {
 		return "", err
 	}
@@ -67,7 +68,7 @@ func (r *rig) groupFiles(n *rigNode) map[string]string {
 }
 
 func TestWhatOnlyTheOldSiteHadCanBeExported_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
 		heal := s.cut()
@@ -81,9 +82,9 @@ func TestWhatOnlyTheOldSiteHadCanBeExported_extended(t *testing.T) {
 		s.takeOver(s.west[0])
 		s.propose(s.west[0], "notes", "two")
 		_, err = s.exportLocal(old, "notes")
-		s.expectError(err, ErrConflict, "belongs to a node that runs")
+		s.expectError(err, engine.ErrConflict, "belongs to a node that runs")
 		_, err = s.exportLocal(old, "other")
-		s.expectError(err, ErrNoSuchGroup, "there are: meanwhile, notes, system")
+		s.expectError(err, engine.ErrNoSuchGroup, "there are: meanwhile, notes, system")
 
 		heal()
 		s.takeBack(s.west[0], eastZones)
@@ -95,7 +96,7 @@ func TestWhatOnlyTheOldSiteHadCanBeExported_extended(t *testing.T) {
 		s.stop(old.name)
 		before := s.groupFiles(old)
 		_, err = s.exportLocal(old, "notes")
-		s.expectError(err, ErrInvalid, ".incarnation-0 (kept)")
+		s.expectError(err, engine.ErrInvalid, ".incarnation-0 (kept)")
 		kept, _ := filepath.Glob(filepath.Join(old.dir, "groups", "*.incarnation-0"))
 		for _, dir := range kept {
 			if found, _ := LocalReplicaAt(dir); found.Group.Name == "notes" {
@@ -124,7 +125,7 @@ func (r *rig) awaitNoObstacle(through *rigNode, group string, q service.SwitchRe
 }
 
 // otherOptions returns options to which a group can switch.
-func otherOptions(d EngineDriver) map[string]string {
+func otherOptions(d engine.Driver) map[string]string {
 	if d.Features.MemoryMode {
 		return map[string]string{"pipeline": "8"}
 	}

@@ -47,7 +47,7 @@ type hookedGroup struct {
 }
 
 func withHookedGroup(t *testing.T, test func(*testing.T, *hookedGroup)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := &hookedGroup{rig: newRig(t, driver), disks: map[string]*engine.DiskFaults{}}
@@ -114,7 +114,7 @@ func (g *hookedGroup) allHave(state string) {
 	g.t.Helper()
 	for _, n := range append(g.followers, g.leader) {
 		g.eventually(n.name+" has the state "+state, func() bool {
-			a, err := n.Query(g.ctx(time.Second), "notes", ReadQuery{Consistency: Stale, NoForward: true})
+			a, err := n.Query(g.ctx(time.Second), "notes", service.ReadQuery{Consistency: service.Stale, NoForward: true})
 			return err == nil && string(a.Value) == state && g.status(n).Machine.State == "running"
 		})
 	}
@@ -228,7 +228,7 @@ func TestRestoreWaitsForASlowCommand_extended(t *testing.T) {
 			}
 			return nil
 		})
-		go func() { _, _ = g.leader.Propose(t.Context(), "notes", Command{Data: []byte("slow")}) }()
+		go func() { _, _ = g.leader.Propose(t.Context(), "notes", service.Command{Data: []byte("slow")}) }()
 		<-entered
 		if r, err := g.restoreWith("notes", backup, service.RestoreOptions{}); err != nil || r.KeptNumber != 3 {
 			t.Errorf("%+v, %v", r, err)
@@ -266,7 +266,7 @@ func TestLeadershipStaysAmongEquallySlowMachines_extended(t *testing.T) {
 			return nil
 		})
 		for range 12 {
-			_, err := g.leader.Propose(g.ctx(time.Minute), "notes", Command{Data: []byte("import")})
+			_, err := g.leader.Propose(g.ctx(time.Minute), "notes", service.Command{Data: []byte("import")})
 			g.must(err)
 		}
 		if now := g.status(g.leader).Term; now != term {
@@ -291,7 +291,7 @@ func TestRestoreDuringAnUpgrade_extended(t *testing.T) {
 		go func() { _, err := g.upgrade(g.leader, "builtin:notes2"); upgraded <- err }()
 		g.eventually("the upgrade is in the log", func() bool { return g.status(g.leader).Machine.Upgrade != nil })
 		err := g.restore(g.followers[0], backup)
-		if err == nil || HappenedOf(err) != No || !strings.Contains(err.Error(), "an upgrade has come in between") {
+		if err == nil || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), "an upgrade has come in between") {
 			t.Errorf("the restore: %v", err)
 		}
 		g.must(<-upgraded)
@@ -315,7 +315,7 @@ func TestRestoreDuringTheTrialOfAnUpgrade(t *testing.T) {
 		err := g.restore(g.leader, backup)
 		close(restored)
 		g.must(err)
-		if err := <-upgraded; !errors.Is(err, ErrNotUpgraded) || !strings.Contains(err.Error(), "restored") {
+		if err := <-upgraded; !errors.Is(err, engine.ErrNotUpgraded) || !strings.Contains(err.Error(), "restored") {
 			t.Errorf("the upgrade: %v", err)
 		}
 		g.allHave("saved")
@@ -326,7 +326,7 @@ func TestRestoreDuringTheTrialOfAnUpgrade(t *testing.T) {
 func TestUpgradeDoesNotBelieveAReplay_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		n := g.leader
-		_, err := n.CreateGroup(g.ctx(time.Minute), GroupSpec{Name: "alone", Machine: "builtin:notes", Nodes: []NodeID{n.id}, Replicas: 1})
+		_, err := n.CreateGroup(g.ctx(time.Minute), service.GroupSpec{Name: "alone", Machine: "builtin:notes", Nodes: []engine.NodeID{n.id}, Replicas: 1})
 		g.must(err)
 		g.propose(n, "alone", "a")
 		g.on(func(ctx context.Context, c hookedCall) error {
@@ -379,7 +379,7 @@ func TestRestoreThatCannotBeLoadedIsCalledOff(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		backup, history := g.backUp(), g.status(g.leader).History
 		g.on(failLoads)
-		if err := g.restore(g.leader, backup); HappenedOf(err) != Maybe {
+		if err := g.restore(g.leader, backup); engine.HappenedOf(err) != engine.Maybe {
 			t.Fatalf("the restore: %v", err)
 		}
 		at := g.awaitHaltAtRestore()

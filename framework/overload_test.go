@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/node/health"
@@ -32,7 +33,7 @@ func (m fiftyASecond) Query(context.Context, fsm.Query) ([]byte, error) {
 
 // Deadlines, hang-ups and rejections travel between the leader and its callers on every path.
 func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		machines := func(_, _ string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) {
@@ -41,7 +42,7 @@ func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
 		}
 		var nodes []*rigNode
 		for _, name := range []string{"a", "b", "c"} {
-			m := r.cluster.Serve(NodeConfig{Name: name, DataDir: t.TempDir(), Engines: map[string]EngineDriver{"raft": driver}, Machines: machines}, server.Config{})
+			m := r.cluster.Serve(NodeConfig{Name: name, DataDir: t.TempDir(), Engines: map[string]engine.Driver{"raft": driver}, Machines: machines}, server.Config{})
 			nodes = append(nodes, &rigNode{Node: m.Node, member: m, name: name, id: m.Info.ID})
 		}
 		r.cluster.Form()
@@ -58,7 +59,7 @@ func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
 		for name, send := range map[string]func(context.Context) (any, error){
 			"commands on a stream": func(ctx context.Context) (any, error) { return c.Group("slow").ProposeWithoutSession(ctx, command) },
 			"forwarded commands": func(ctx context.Context) (any, error) {
-				return followers[0].Propose(ctx, "slow", Command{Data: command})
+				return followers[0].Propose(ctx, "slow", service.Command{Data: command})
 			},
 			"forwarded queries": func(ctx context.Context) (any, error) {
 				return followers[0].Query(ctx, "slow", service.ReadQuery{Consistency: service.FromLeader})
@@ -88,7 +89,7 @@ func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
 }
 
 func TestReplicaCatchesUpAtFullCapacity_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.tune = func(c *NodeConfig) {
 			c.Machines = func(_, _ string) (fsm.Factory, error) {
@@ -108,7 +109,7 @@ func TestReplicaCatchesUpAtFullCapacity_extended(t *testing.T) {
 		for range 16 {
 			callers.Go(func() {
 				for ctx.Err() == nil {
-					if _, err := leader.Propose(ctx, "slow", Command{Data: []byte("50ms")}); err != nil && ctx.Err() == nil {
+					if _, err := leader.Propose(ctx, "slow", service.Command{Data: []byte("50ms")}); err != nil && ctx.Err() == nil {
 						t.Error(err)
 						return
 					}

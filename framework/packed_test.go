@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -24,8 +25,8 @@ type packedRig struct {
 	nodes []*rigNode
 }
 
-func (r *packedRig) spec(name string) GroupSpec {
-	return GroupSpec{Name: name, Machine: "builtin:notes", Replicas: 3}
+func (r *packedRig) spec(name string) service.GroupSpec {
+	return service.GroupSpec{Name: name, Machine: "builtin:notes", Replicas: 3}
 }
 
 func withOldAndNewGroup(t *testing.T, test func(*packedRig)) {
@@ -121,7 +122,7 @@ func TestPackingSurvivesARecovery_extended(t *testing.T) {
 		n := r.nodes[0]
 		r.switchGroup("old", service.SwitchRequest{Options: map[string]string{"trailing_logs": "100"}})
 		r.expectDefaults("before the loss")
-		applied := map[string]Position{}
+		applied := map[string]engine.Position{}
 		for _, group := range []string{"old", "new"} {
 			s := r.status(n, group)
 			applied[group] = s.Replicas[0].Applied - s.Era.Base
@@ -130,15 +131,15 @@ func TestPackingSurvivesARecovery_extended(t *testing.T) {
 			r.stop(n.name)
 		}
 		d := raftengine.Driver()
-		var last Position
-		d.Recover = func(ctx context.Context, c EngineConfig, m []Member) (RecoverReport, error) {
+		var last engine.Position
+		d.Recover = func(ctx context.Context, c engine.Config, m []engine.Member) (engine.RecoverReport, error) {
 			rep, err := raftengine.Recover(ctx, c, m)
 			last = rep.Last
 			return rep, err
 		}
 		for group, want := range applied {
 			r.must(RecoverGroup(r.ctx(time.Minute), RecoverConfig{
-				DataDir: n.dir, Group: group, Peers: []NodeID{n.id}, AcceptLoss: true, Out: io.Discard, Engines: map[string]EngineDriver{"raft": d},
+				DataDir: n.dir, Group: group, Peers: []engine.NodeID{n.id}, AcceptLoss: true, Out: io.Discard, Engines: map[string]engine.Driver{"raft": d},
 			}))
 			if last < want || last > 2*want {
 				r.t.Errorf("%s has executed up to position %d of its engine, and the recovery has found %d", group, want, last)

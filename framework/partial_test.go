@@ -36,8 +36,8 @@ func withPartialEngine(t *testing.T, zones string, more func(*NodeConfig), test 
 	})
 }
 
-func partialSpec(name string) GroupSpec {
-	return GroupSpec{Name: name, Engine: "partial", Machine: "builtin:notes", Replicas: 3}
+func partialSpec(name string) service.GroupSpec {
+	return service.GroupSpec{Name: name, Engine: "partial", Machine: "builtin:notes", Replicas: 3}
 }
 
 func (r partialRig) refused(what string, err error, code *engine.Error, text string) {
@@ -51,7 +51,7 @@ func (r partialRig) refused(what string, err error, code *engine.Error, text str
 func (r partialRig) expectQuiet(through *rigNode, during func()) {
 	r.t.Helper()
 	number := func() (n uint64) {
-		for _, s := range r.status(through, SystemGroup).Replicas {
+		for _, s := range r.status(through, service.SystemGroup).Replicas {
 			n = max(n, s.Number)
 		}
 		return n
@@ -94,8 +94,8 @@ func TestWhatAPartialEngineLacksIsRefused(t *testing.T) {
 		r.joinAll(n, "n4")
 		const fixed = `engine "partial" cannot change the members of group "notes"`
 		r.expectQuiet(n, func() {
-			for op, node := range map[ChangeOp]string{AddLearner: "n4", Promote: "n2", Demote: "n2", Remove: "n2"} {
-				r.refused(op.String(), n.ChangeMembership(ctx, "notes", ChangeRequest{Op: op, Node: node, Force: true}), engine.ErrUnsupported, fixed)
+			for op, node := range map[engine.ChangeOp]string{engine.AddLearner: "n4", engine.Promote: "n2", engine.Demote: "n2", engine.Remove: "n2"} {
+				r.refused(op.String(), n.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: op, Node: node, Force: true}), engine.ErrUnsupported, fixed)
 			}
 			r.refused("replace", n.Replace(ctx, "notes", "n2", "n4", true), engine.ErrUnsupported, fixed)
 			_, err := n.DrainNode(ctx, service.DrainRequest{Node: "n2", Shrink: true})
@@ -155,7 +155,7 @@ func TestSystemGroupOnAPartialEngine(t *testing.T) {
 		r.propose(n, "notes", "one")
 		r.expectQuiet(n, func() { time.Sleep(20 * time.Second) }) // on a whole engine it would grow
 		h := r.awaitProblem(n, "system-too-small", "cannot change its members")
-		r.expectPossibleAdvice(h, SystemGroup)
+		r.expectPossibleAdvice(h, service.SystemGroup)
 		if !h.Well {
 			r.t.Errorf("the problems: %+v", h.Problems)
 		}
@@ -172,9 +172,9 @@ func TestSwitchToAPartialEngineAndBack_extended(t *testing.T) {
 			_, err := n.SwitchEngine(ctx, "notes", service.SwitchRequest{Engine: name, Wait: true})
 			return err
 		}
-		r.must(n.ChangeMembership(ctx, "notes", ChangeRequest{Op: AddLearner, Node: "n4"}))
+		r.must(n.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n4"}))
 		r.refused("with a learner", switchTo("partial"), engine.ErrConflict, "the replica on n4 is a learner")
-		r.must(n.ChangeMembership(ctx, "notes", ChangeRequest{Op: Remove, Node: "n4"}))
+		r.must(n.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.Remove, Node: "n4"}))
 		for _, name := range []string{"partial", "raft", "partial", "raft", "partial"} { // the two engines seldom elect the same leader
 			r.eventually("the switch to "+name, func() bool { return switchTo(name) == nil })
 			r.propose(n, "notes", name)
@@ -221,10 +221,10 @@ func TestLeaderOfAPartialEngineDoesNotGiveWay_extended(t *testing.T) {
 		r.must(err)
 		r.propose(r.nodes[0], "notes", "one")
 		leader := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return r.leads(i, "notes") })
-		r.transfer(SystemGroup, (leader+1)%3) // that group would give way
+		r.transfer(service.SystemGroup, (leader+1)%3) // that group would give way
 		r.narrow(leader, 30_000)
 		for began := time.Now(); time.Since(began) < time.Minute; {
-			_, err := r.nodes[leader].Propose(r.ctx(5*time.Second), "notes", Command{Data: make([]byte, 8000)})
+			_, err := r.nodes[leader].Propose(r.ctx(5*time.Second), "notes", service.Command{Data: make([]byte, 8000)})
 			if err != nil {
 				r.t.Fatalf("after %s: %v", time.Since(began), err)
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -29,7 +30,7 @@ func withoutMachines(names ...string) func(*NodeConfig) {
 }
 
 func TestARepairGetsPastNodesThatFail_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.inZones("abccca", withoutMachines("n4", "n5")) // their zone makes them the first choice
 		first := r.form(3)[0]
@@ -56,7 +57,7 @@ func TestARepeatedDrainTriesAnotherNode_extended(t *testing.T) {
 		r.create(nodes[0], "notes", 3)
 		r.joinAll(nodes[0], "n4", "n5")
 		_, err := nodes[0].DrainNode(r.ctx(time.Minute), service.DrainRequest{Node: "n3"})
-		r.expectError(err, ErrNotCaughtUp, "not installed")
+		r.expectError(err, engine.ErrNotCaughtUp, "not installed")
 		if rep, err := nodes[1].DrainNode(r.ctx(time.Minute), service.DrainRequest{Node: "n3"}); err != nil || rep.To != "n5" {
 			t.Fatalf("through another node: %+v, %v", rep, err)
 		}
@@ -64,7 +65,7 @@ func TestARepeatedDrainTriesAnotherNode_extended(t *testing.T) {
 }
 
 func TestNoSwitchToAStandbyThatCannotRunAGroup_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.inZones("ax", withoutMachines("n2"))
 		first := r.form(1)[0]
@@ -72,7 +73,7 @@ func TestNoSwitchToAStandbyThatCannotRunAGroup_extended(t *testing.T) {
 		r.joinAll(first, "n2")
 		r.must(first.SetStandby(r.ctx(time.Minute), []string{"x"}, false))
 		r.staysIn(first, "notes", "Ax")
-		r.expectError(first.SetStandby(r.ctx(time.Minute), []string{"a"}, false), ErrConflict, "not installed")
+		r.expectError(first.SetStandby(r.ctx(time.Minute), []string{"a"}, false), engine.ErrConflict, "not installed")
 		r.staysIn(first, "system", "Ax")
 	})
 }
@@ -101,7 +102,7 @@ func TestBalancingLeavesAnUpgradesLeaderAlone_extended(t *testing.T) {
 		r.eventually("the trial has begun", trying.Load)
 		leader := r.leaderOf(first, "notes")
 		for _, name := range []string{"a", "b"} {
-			_, err := first.CreateGroup(ctx, GroupSpec{Name: name, Machine: "builtin:notes", Nodes: []NodeID{leader}})
+			_, err := first.CreateGroup(ctx, service.GroupSpec{Name: name, Machine: "builtin:notes", Nodes: []engine.NodeID{leader}})
 			r.must(err)
 		}
 		if time.Sleep(longEnough); r.leaderOf(first, "notes") != leader {
@@ -113,7 +114,7 @@ func TestBalancingLeavesAnUpgradesLeaderAlone_extended(t *testing.T) {
 }
 
 func TestVotesReturnAfterADrainThatShrinks_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.inZones("abccd", withoutMachines("n4"))
 		first := r.form(3)[0]
@@ -132,7 +133,7 @@ func TestVotesReturnAfterADrainThatShrinks_extended(t *testing.T) {
 }
 
 func TestVotesReturnAfterASmallStandbyTakesOver_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := &twoSites{rig: newRig(t, driver)}
 		s.inZones("aaaxxx", nil)
 		first := s.form(3)[0]

@@ -10,12 +10,11 @@ import (
 	"testing"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-func (r *deployRig) createFrom(n *rigNode, spec GroupSpec, source string) (service.GroupInfo, error) {
+func (r *deployRig) createFrom(n *rigNode, spec service.GroupSpec, source string) (service.GroupInfo, error) {
 	return n.CreateGroupFrom(r.ctx(time.Minute), spec, "sign-up", source)
 }
 
@@ -40,7 +39,7 @@ func TestGroupFromAnotherOutlivesIt_extended(t *testing.T) {
 	onDeployRigs(t, 4, func(t *testing.T, r *deployRig) {
 		sent, err := r.put(ann, "notes", "first")
 		r.must(err)
-		source, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{
+		source, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{
 			Name: "notes", Machine: sent.Machine, Nodes: []engine.NodeID{"n1", "n2", "n3"},
 			Quota: 1 << 20, OnCrash: service.Skip, Limits: service.Limits{Sessions: 7},
 		})
@@ -48,7 +47,7 @@ func TestGroupFromAnotherOutlivesIt_extended(t *testing.T) {
 		r.propose(r.nodes[0], "notes", "a secret")
 		r.must(os.RemoveAll(r.nodes[3].dir + "/programs")) // the node that is asked must fetch it
 
-		got, err := r.createFrom(r.nodes[3], GroupSpec{Name: "tenant"}, "notes")
+		got, err := r.createFrom(r.nodes[3], service.GroupSpec{Name: "tenant"}, "notes")
 		r.must(err)
 		want := source.GroupSpec
 		if want.Name, want.Nodes = "tenant", nil; !reflect.DeepEqual(got.GroupSpec, want) {
@@ -67,7 +66,7 @@ func TestGroupFromAnotherOutlivesIt_extended(t *testing.T) {
 				t.Errorf("%s has %v", r.nodes[i].name, files)
 			}
 		}
-		rec, err := r.nodes[0].Propose(r.ctx(time.Minute), "tenant", Command{Data: []byte("its own")})
+		rec, err := r.nodes[0].Propose(r.ctx(time.Minute), "tenant", service.Command{Data: []byte("its own")})
 		if err != nil || rec.Token.Number != 1 {
 			t.Errorf("its first command: %+v, %v", rec, err)
 		}
@@ -77,7 +76,7 @@ func TestGroupFromAnotherOutlivesIt_extended(t *testing.T) {
 func TestGroupFromAnotherMayBeRepeated_extended(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		first := r.deploy("first")
-		spec := GroupSpec{Name: "tenant", Replicas: 1}
+		spec := service.GroupSpec{Name: "tenant", Replicas: 1}
 		errs := make(chan error)
 		for _, n := range r.nodes {
 			go func() { _, err := r.createFrom(n, spec, "notes"); errs <- err }()
@@ -89,33 +88,33 @@ func TestGroupFromAnotherMayBeRepeated_extended(t *testing.T) {
 		if again, err := r.createFrom(r.nodes[1], spec, "notes"); err != nil || again.Machine != first {
 			t.Errorf("after an upgrade of the source: %+v, %v", again, err)
 		}
-		if later, err := r.createFrom(r.nodes[2], GroupSpec{Name: "later"}, "notes"); err != nil || later.Machine != second {
+		if later, err := r.createFrom(r.nodes[2], service.GroupSpec{Name: "later"}, "notes"); err != nil || later.Machine != second {
 			t.Errorf("a new group after that: %+v, %v", later, err)
 		}
 
-		_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "plain", Machine: "builtin:notes"})
+		_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "plain", Machine: "builtin:notes"})
 		r.must(err)
 		bundle, toy := toyMaker.Bundle("toy", "1", "a toy")
 		_, err = r.nodes[0].PutProgram(r.ctx(time.Minute), "toy", "", bytes.NewReader(bundle))
 		r.must(err)
-		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "toy", Machine: toy})
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "toy", Machine: toy})
 		r.must(err)
 		for _, c := range []struct {
-			spec   GroupSpec
+			spec   service.GroupSpec
 			source string
 			want   error
 		}{
-			{GroupSpec{Name: "tenant", Replicas: 3}, "notes", engine.ErrConflict},
-			{GroupSpec{Name: "tenant", Quota: 1 << 20}, "notes", engine.ErrConflict},
-			{GroupSpec{Name: "tenant", OnCrash: service.Skip}, "notes", engine.ErrConflict},
-			{GroupSpec{Name: "plain"}, "notes", engine.ErrConflict},
-			{GroupSpec{Name: "toy"}, "notes", engine.ErrConflict},
-			{GroupSpec{Name: "new"}, "none", engine.ErrNoSuchGroup},
-			{GroupSpec{Name: "new"}, "system", ErrInvalid},
-			{GroupSpec{Name: "notes"}, "notes", ErrInvalid},
-			{GroupSpec{Name: "new", Machine: first}, "notes", ErrInvalid},
-			{GroupSpec{Name: "new", Engine: "none"}, "notes", ErrInvalid},
-			{GroupSpec{Name: "no name"}, "notes", ErrInvalid},
+			{service.GroupSpec{Name: "tenant", Replicas: 3}, "notes", engine.ErrConflict},
+			{service.GroupSpec{Name: "tenant", Quota: 1 << 20}, "notes", engine.ErrConflict},
+			{service.GroupSpec{Name: "tenant", OnCrash: service.Skip}, "notes", engine.ErrConflict},
+			{service.GroupSpec{Name: "plain"}, "notes", engine.ErrConflict},
+			{service.GroupSpec{Name: "toy"}, "notes", engine.ErrConflict},
+			{service.GroupSpec{Name: "new"}, "none", engine.ErrNoSuchGroup},
+			{service.GroupSpec{Name: "new"}, "system", engine.ErrInvalid},
+			{service.GroupSpec{Name: "notes"}, "notes", engine.ErrInvalid},
+			{service.GroupSpec{Name: "new", Machine: first}, "notes", engine.ErrInvalid},
+			{service.GroupSpec{Name: "new", Engine: "none"}, "notes", engine.ErrInvalid},
+			{service.GroupSpec{Name: "no name"}, "notes", engine.ErrInvalid},
 		} {
 			if _, err := r.createFrom(r.nodes[0], c.spec, c.source); !errors.Is(err, c.want) {
 				t.Errorf("%+v from %s: %v, expected %v", c.spec, c.source, err, c.want)
@@ -124,7 +123,7 @@ func TestGroupFromAnotherMayBeRepeated_extended(t *testing.T) {
 		if list, _ := r.nodes[0].Programs(r.ctx(time.Minute), "new"); len(list.Programs) > 0 {
 			t.Errorf("a refused request has left %+v", list)
 		}
-		if _, err := r.createFrom(r.nodes[0], GroupSpec{Name: "plain-2"}, "plain"); err != nil {
+		if _, err := r.createFrom(r.nodes[0], service.GroupSpec{Name: "plain-2"}, "plain"); err != nil {
 			t.Errorf("from a machine that was not deployed: %v", err)
 		}
 	})
@@ -133,24 +132,24 @@ func TestGroupFromAnotherMayBeRepeated_extended(t *testing.T) {
 func TestCopyNeedsAnAllowedKey(t *testing.T) {
 	onDeployRigs(t, 4, func(t *testing.T, r *deployRig) {
 		first := r.deploy("first")
-		if _, err := r.nodes[0].CopyProgram(r.ctx(time.Minute), "tenant", "", "other", first); !errors.Is(err, ErrInvalid) {
+		if _, err := r.nodes[0].CopyProgram(r.ctx(time.Minute), "tenant", "", "other", first); !errors.Is(err, engine.ErrInvalid) {
 			t.Errorf("from a group that does not have it: %v", err)
 		}
 		r.keys.Store("n2", bob)
-		got, err := r.createFrom(r.nodes[0], GroupSpec{Name: "tenant"}, "notes")
+		got, err := r.createFrom(r.nodes[0], service.GroupSpec{Name: "tenant"}, "notes")
 		if r.must(err); slices.Contains(got.Placed, r.nodes[1].id) {
 			t.Error("the group is on a node that has the file, but no longer allows its key")
 		}
 		for _, n := range r.nodes {
 			r.keys.Store(n.name, bob)
 		}
-		_, err = r.createFrom(r.nodes[0], GroupSpec{Name: "late"}, "notes")
+		_, err = r.createFrom(r.nodes[0], service.GroupSpec{Name: "late"}, "notes")
 		if !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), "--sign-again") {
 			t.Errorf("a key that was removed: %v", err)
 		}
 		_, err = r.put(bob, "notes", "first")
 		r.must(err)
-		_, err = r.createFrom(r.nodes[3], GroupSpec{Name: "late", Replicas: 4}, "notes") // not from the files of "tenant"
+		_, err = r.createFrom(r.nodes[3], service.GroupSpec{Name: "late", Replicas: 4}, "notes") // not from the files of "tenant"
 		r.must(err)
 		r.propose(r.nodes[0], "late", "hello")
 	})
@@ -166,7 +165,7 @@ func TestCopyOfADamagedProgramIsWhole(t *testing.T) {
 			bundle[len(bundle)-1]++
 			r.must(os.WriteFile(file, bundle, 0o600))
 		}
-		_, err := r.createFrom(r.nodes[0], GroupSpec{Name: "tenant", Nodes: []engine.NodeID{"n2"}}, "notes")
+		_, err := r.createFrom(r.nodes[0], service.GroupSpec{Name: "tenant", Nodes: []engine.NodeID{"n2"}}, "notes")
 		r.must(err)
 		r.propose(r.nodes[0], "tenant", "hello")
 	})
@@ -176,9 +175,9 @@ func TestGroupFromAnotherCanBeRetriedWhileANodeIsDown(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		r.deploy("first")
 		r.miss(r.nodes[2])
-		_, err := r.createFrom(r.nodes[0], GroupSpec{Name: "tenant"}, "notes")
+		_, err := r.createFrom(r.nodes[0], service.GroupSpec{Name: "tenant"}, "notes")
 		r.expectError(err, engine.ErrNoQuorum, "only 2 of 3 run")
-		_, err = r.createFrom(r.nodes[0], GroupSpec{Name: "tenant", Replicas: 5}, "notes")
+		_, err = r.createFrom(r.nodes[0], service.GroupSpec{Name: "tenant", Replicas: 5}, "notes")
 		r.expectError(err, engine.ErrInvalid, "needs 5 nodes")
 	})
 }

@@ -44,7 +44,7 @@ type deployRig struct {
 }
 
 func onDeployRigs(t *testing.T, count int, test func(*testing.T, *deployRig)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &deployRig{rig: newRig(t, driver)}
@@ -102,7 +102,7 @@ func (r *deployRig) deploy(program string) (machine string) {
 	rep, err := r.put(ann, "notes", program)
 	r.must(err)
 	if list.Machine == "" {
-		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: rep.Machine, Replicas: 3})
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: rep.Machine, Replicas: 3})
 	} else {
 		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
 	}
@@ -145,16 +145,16 @@ func TestEachNodeChecksTheKey_extended(t *testing.T) {
 		}
 		// The other members have that file, but the catalogue does not list it.
 		_, second := ann.Bundle("notes", "1", "second")
-		if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", second); !errors.Is(err, ErrInvalid) {
+		if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", second); !errors.Is(err, engine.ErrInvalid) {
 			t.Errorf("an upgrade to a program that was refused: %v", err)
 		}
-		if _, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "other", Machine: first}); !errors.Is(err, ErrInvalid) {
+		if _, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "other", Machine: first}); !errors.Is(err, engine.ErrInvalid) {
 			t.Errorf("another group with this one's program: %v", err)
 		}
-		if err := r.nodes[0].GetProgram(r.ctx(time.Minute), "other", first, new(bytes.Buffer)); !errors.Is(err, ErrInvalid) {
+		if err := r.nodes[0].GetProgram(r.ctx(time.Minute), "other", first, new(bytes.Buffer)); !errors.Is(err, engine.ErrInvalid) {
 			t.Errorf("this group's program under another's name: %v", err)
 		}
-		if _, err := r.put(ann, "other", "broken"); !errors.Is(err, ErrInvalid) && !errors.Is(err, engine.ErrDenied) {
+		if _, err := r.put(ann, "other", "broken"); !errors.Is(err, engine.ErrInvalid) && !errors.Is(err, engine.ErrDenied) {
 			t.Errorf("a first program that does not start: %v", err)
 		}
 		// The catalogue and a peer both offer the program to a new member.
@@ -176,7 +176,7 @@ func TestEachNodeChecksTheKey_extended(t *testing.T) {
 
 func TestFirstProgramMustOpen(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
-		if _, err := r.put(ann, "notes", "shut"); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "it does not open") {
+		if _, err := r.put(ann, "notes", "shut"); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "it does not open") {
 			t.Errorf("got %v", err)
 		}
 		if left, _ := filepath.Glob(filepath.Join(r.nodes[0].dir, "trials", "*")); len(left) > 0 {
@@ -217,7 +217,7 @@ func TestRemovedKeyStartsNoGroup(t *testing.T) {
 		sent, err := r.put(ann, "notes", "first")
 		r.must(err)
 		create := func(nodes ...engine.NodeID) error {
-			_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: sent.Machine, Replicas: 1, Nodes: nodes})
+			_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: sent.Machine, Replicas: 1, Nodes: nodes})
 			return err
 		}
 		for _, n := range r.nodes { // the node that is asked, and each other
@@ -230,7 +230,7 @@ func TestRemovedKeyStartsNoGroup(t *testing.T) {
 			r.keys.Store(n.name, ann)
 		}
 		r.stop("n3")
-		if err := create(r.nodes[2].id); !errors.Is(err, ErrNoQuorum) {
+		if err := create(r.nodes[2].id); !errors.Is(err, engine.ErrNoQuorum) {
 			t.Errorf("on a node that cannot be asked: %v", err)
 		}
 		r.keys.Store("n1", bob)
@@ -274,7 +274,7 @@ func TestCatalogueLearnsOfEachProgramThatRuns_extended(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		first, err := r.put(ann, "notes", "first")
 		r.must(err)
-		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: first.Machine, Replicas: 1, Nodes: []engine.NodeID{r.nodes[0].id}})
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: first.Machine, Replicas: 1, Nodes: []engine.NodeID{r.nodes[0].id}})
 		r.must(err)
 		r.propose(r.nodes[0], "notes", "a note")
 		second, err := r.put(ann, "notes", "second")
@@ -283,7 +283,7 @@ func TestCatalogueLearnsOfEachProgramThatRuns_extended(t *testing.T) {
 		r.stop("n3")
 		_, err = r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", second.Machine)
 		r.must(err)
-		if _, err := r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", first.Machine); !errors.Is(err, ErrNoQuorum) {
+		if _, err := r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", first.Machine); !errors.Is(err, engine.ErrNoQuorum) {
 			t.Errorf("a second upgrade that the catalogue misses: %v", err)
 		}
 	})
@@ -363,7 +363,7 @@ func TestProgramsAreFetched(t *testing.T) {
 		}
 		r.stop("n2")
 		r.stop("n3")
-		if _, err := r.put(ann, "notes", "fourth"); !errors.Is(err, ErrNoQuorum) || engine.HappenedOf(err) != engine.No {
+		if _, err := r.put(ann, "notes", "fourth"); !errors.Is(err, engine.ErrNoQuorum) || engine.HappenedOf(err) != engine.No {
 			t.Errorf("a program on a minority: %v", err)
 		}
 	})
@@ -377,7 +377,7 @@ func TestOldProgramsGo_extended(t *testing.T) {
 		r.atLevel(level.Max, r.nodes...)
 		rep, err := r.put(ann, "notes", "first")
 		r.must(err)
-		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: rep.Machine, Options: map[string]string{"trailing_logs": "100"}})
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: rep.Machine, Options: map[string]string{"trailing_logs": "100"}})
 		r.must(err)
 		r.propose(r.nodes[0], "notes", "first")
 		var last string
@@ -429,10 +429,10 @@ func TestDeployingNeedsItsLevel(t *testing.T) {
 		r.nodes = r.form(3)
 		r.create(r.nodes[0], "notes", 3)
 		rep, put := r.put(ann, "notes", "first")
-		_, created := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "other", Machine: rep.Machine})
+		_, created := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "other", Machine: rep.Machine})
 		_, upgraded := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
 		for _, err := range []error{put, created, upgraded} {
-			if !errors.Is(err, ErrUnsupported) || len(programFiles(r.nodes[0])) > 0 {
+			if !errors.Is(err, engine.ErrUnsupported) || len(programFiles(r.nodes[0])) > 0 {
 				t.Errorf("%v, and the files %v", err, programFiles(r.nodes[0]))
 			}
 		}
@@ -443,7 +443,7 @@ func TestDeployingNeedsItsLevel(t *testing.T) {
 func TestUntouchedKeyNeedsItsLevel(t *testing.T) {
 	token := signed.Token{Inner: ann.Signer()}
 	bundle, _ := signed.BundleBy(token, "notes", "1", "first")
-	for at, want := range map[int]error{level.Untouched - 1: ErrUnsupported, level.Max: nil} {
+	for at, want := range map[int]error{level.Untouched - 1: engine.ErrUnsupported, level.Max: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			r := &deployRig{rig: newRig(t, newSharedWorld().driver())}
 			r.cluster.ReportLevel(at)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -26,11 +27,11 @@ func TestQuotaThatCannotBeEnforced(t *testing.T) {
 				return p.Name == "quota-ignored" && p.Command == "diarchy group quota notes none"
 			})
 		}
-		_, err := n.CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Quota: 1000})
+		_, err := n.CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: "notes", Machine: "builtin:notes", Quota: 1000})
 		r.must(err)
 		r.propose(n, "notes", "a note")
 		r.eventually("the problem", ignored)
-		if err := n.SetQuota(r.ctx(15*time.Second), "notes", 2000); !errors.Is(err, ErrUnsupported) {
+		if err := n.SetQuota(r.ctx(15*time.Second), "notes", 2000); !errors.Is(err, engine.ErrUnsupported) {
 			t.Errorf("another quota: %v", err)
 		}
 		r.must(n.SetQuota(r.ctx(15*time.Second), "notes", 0))
@@ -44,8 +45,8 @@ func TestQuotaNeedsItsLevel(t *testing.T) {
 		r.tune = func(c *NodeConfig) { c.ManualUpgrade = true }
 		n := r.form(3)[0]
 		r.create(n, "notes", 3)
-		_, created := n.CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: "limited", Machine: "builtin:notes", Quota: 1000})
-		if set := n.SetQuota(r.ctx(15*time.Second), "notes", 0); !errors.Is(created, ErrUnsupported) || !errors.Is(set, ErrUnsupported) {
+		_, created := n.CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: "limited", Machine: "builtin:notes", Quota: 1000})
+		if set := n.SetQuota(r.ctx(15*time.Second), "notes", 0); !errors.Is(created, engine.ErrUnsupported) || !errors.Is(set, engine.ErrUnsupported) {
 			t.Errorf("create: %v; set: %v", created, set)
 		}
 	})
@@ -53,9 +54,9 @@ func TestQuotaNeedsItsLevel(t *testing.T) {
 
 // laterQuotas is an engine that gives each removal of a quota the QuotaAt 127, which the catalogue has not
 // reached.
-type laterQuotas struct{ Engine }
+type laterQuotas struct{ engine.Engine }
 
-func (e laterQuotas) Propose(batch []Proposal) {
+func (e laterQuotas) Propose(batch []engine.Proposal) {
 	const header, controlQuota = 25, 16
 	batch = slices.Clone(batch)
 	for i, p := range batch {
@@ -71,7 +72,7 @@ func TestCatalogueLearnsOfALaterQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		driver := newSharedWorld().driver()
 		open := driver.New
-		driver.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+		driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			e, err := open(ctx, c)
 			return laterQuotas{e}, err
 		}

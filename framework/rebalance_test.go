@@ -13,6 +13,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -71,7 +72,7 @@ func (r *rig) placeOf(through *rigNode, group string) string {
 	var zones []string
 	for _, m := range h.Groups[at].Replicas {
 		zone := cmp.Or(zoneOf[m.Name], "?")
-		if m.Suffrage == Voter.String() {
+		if m.Suffrage == engine.Voter.String() {
 			zone = strings.ToUpper(zone)
 		}
 		zones = append(zones, zone)
@@ -107,7 +108,7 @@ func (r *rig) rebalanceAll(through *rigNode) (moves []service.PlannedMove) {
 }
 
 func TestAGrowingClusterComesToOutliveAnyZone_extended(t *testing.T) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, driver)
@@ -160,7 +161,7 @@ func TestAnUpgradedClusterMovesNothingUnasked_extended(t *testing.T) {
 		r.create(first, "notes", 3)
 		r.joinAll(first, "n4")
 		r.awaitPlace(first, "notes", "AAB") // a note, so that the upgrade can go on
-		if _, err := first.Rebalance(r.ctx(time.Minute), false); !errors.Is(err, ErrUnsupported) {
+		if _, err := first.Rebalance(r.ctx(time.Minute), false); !errors.Is(err, engine.ErrUnsupported) {
 			t.Fatalf("below the level: %v", err)
 		}
 		r.must(first.FinishUpgrade(r.ctx(time.Minute)))
@@ -191,7 +192,7 @@ func TestTheClusterKeepsAnOperatorsChoice_extended(t *testing.T) {
 		first := r.form(3)[0]
 		r.create(first, "notes", 3)
 		r.joinAll(first, "n4")
-		_, err := first.CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "named", Machine: "builtin:notes", Nodes: []NodeID{"n1", "n2", "n4"}})
+		_, err := first.CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "named", Machine: "builtin:notes", Nodes: []engine.NodeID{"n1", "n2", "n4"}})
 		r.must(err)
 		r.must(first.Replace(r.ctx(time.Minute), "notes", "n3", "n4", false))
 		for _, group := range []string{"named", "notes"} {
@@ -207,7 +208,7 @@ func TestTheClusterKeepsAnOperatorsChoice_extended(t *testing.T) {
 
 		r.joinAll(first, "n5")
 		r.awaitPlace(first, "system", "ABCd")
-		r.must(first.ChangeMembership(r.ctx(time.Minute), "system", ChangeRequest{Op: Remove, Node: "n5"}))
+		r.must(first.ChangeMembership(r.ctx(time.Minute), "system", service.ChangeRequest{Op: engine.Remove, Node: "n5"}))
 		r.staysIn(first, "system", "ABC")
 	})
 }
@@ -351,7 +352,7 @@ func TestARepeatedRebalanceTriesAnotherNode_extended(t *testing.T) {
 		r.must(first.SetTied(r.ctx(time.Minute), "system", true))
 		r.create(first, "notes", 3)
 		r.joinAll(first, "n4", "n5")
-		_, err := first.CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "work", Machine: "builtin:notes", Nodes: []NodeID{"n5"}})
+		_, err := first.CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "work", Machine: "builtin:notes", Nodes: []engine.NodeID{"n5"}})
 		r.must(err)
 		if _, err := first.Rebalance(r.ctx(time.Minute), false); err == nil || !strings.Contains(err.Error(), "to n4") {
 			t.Fatalf("the first call: %v", err)

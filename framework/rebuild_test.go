@@ -9,6 +9,8 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -63,14 +65,14 @@ func checkDivergentMachineIsRebuilt(t *testing.T, r *rig) {
 	r.eventually("n3 serves", func() bool { return !said("quarantined") })
 	want := r.read(nodes[0], "notes")
 	r.eventually("n3 has the others' state", func() bool {
-		a, err := nodes[2].Query(r.ctx(5*time.Second), "notes", ReadQuery{Consistency: Stale})
+		a, err := nodes[2].Query(r.ctx(5*time.Second), "notes", service.ReadQuery{Consistency: service.Stale})
 		return err == nil && string(a.Value) == want
 	})
 	s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes[0].Rebuild(r.ctx(5*time.Second), "notes", string(s.Leader)); AsError(err).Code != CodeConflict {
+	if err := nodes[0].Rebuild(r.ctx(5*time.Second), "notes", string(s.Leader)); engine.AsError(err).Code != engine.CodeConflict {
 		t.Errorf("rebuild of the leader: %v", err)
 	}
 }

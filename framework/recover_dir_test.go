@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 )
 
 // dirImage is the content of a directory by path. The path of a directory ends with a slash.
@@ -69,7 +70,7 @@ func newStoppedSurvivor(t *testing.T) *stoppedSurvivor {
 	r.propose(n, "notes", "kept")
 	r.stop("n1")
 	s := &stoppedSurvivor{rig: r, groupDir: filepath.Join(n.dir, "groups", info.ID.String())}
-	s.config = RecoverConfig{DataDir: n.dir, Group: "notes", Peers: []NodeID{"n1"}, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": r.driver}}
+	s.config = RecoverConfig{DataDir: n.dir, Group: "notes", Peers: []engine.NodeID{"n1"}, AcceptLoss: true, Engines: map[string]engine.Driver{"raft": r.driver}}
 	return s
 }
 
@@ -100,8 +101,8 @@ func TestRecoverChangesNothingInADryRunOrAfterAFailure(t *testing.T) {
 	s.must(errors.Join(os.Rename(filepath.Join(engineDir, "state"), elsewhere), os.Symlink(elsewhere, filepath.Join(engineDir, "state"))))
 	before, failure := imageOf(t, s.config.DataDir), errors.New("the engine fails")
 	engineEnds := func(c *RecoverConfig, err error) {
-		c.Engines = map[string]EngineDriver{"raft": {Recover: func(_ context.Context, c EngineConfig, _ []Member) (RecoverReport, error) {
-			report := RecoverReport{Last: 7, UnusableEntries: 31, DamagedSnapshots: 2, EndUnknown: true}
+		c.Engines = map[string]engine.Driver{"raft": {Recover: func(_ context.Context, c engine.Config, _ []engine.Member) (engine.RecoverReport, error) {
+			report := engine.RecoverReport{Last: 7, UnusableEntries: 31, DamagedSnapshots: 2, EndUnknown: true}
 			return report, errors.Join(err, os.WriteFile(filepath.Join(c.Dir, "state"), nil, 0o600))
 		}}}
 	}
@@ -110,7 +111,7 @@ func TestRecoverChangesNothingInADryRunOrAfterAFailure(t *testing.T) {
 		want   error
 	}{
 		"a dry run":                {func(c *RecoverConfig) { engineEnds(c, nil); c.DryRun = true }, nil},
-		"the loss is not accepted": {func(c *RecoverConfig) { engineEnds(c, nil); c.AcceptLoss = false }, ErrDenied},
+		"the loss is not accepted": {func(c *RecoverConfig) { engineEnds(c, nil); c.AcceptLoss = false }, engine.ErrDenied},
 		"a failure":                {func(c *RecoverConfig) { engineEnds(c, failure) }, failure},
 	} {
 		said, err := s.recover(tc.change)
@@ -130,7 +131,7 @@ func TestRecoverChangesNothingInADryRunOrAfterAFailure(t *testing.T) {
 func TestRecoverAgain(t *testing.T) {
 	s := newStoppedSurvivor(t)
 	before := imageOf(t, s.config.DataDir)
-	recoverWith := func(peers ...NodeID) uint32 {
+	recoverWith := func(peers ...engine.NodeID) uint32 {
 		_, err := s.recover(func(c *RecoverConfig) { c.Peers = peers })
 		s.must(err)
 		return s.incarnation()

@@ -8,13 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
 func TestATakeOverRecoversAGroupWithoutCommands_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		s.create(s.east[0], "unused", 3)
 		s.awaitPlace(s.west[0], "unused", "ABCxyz")
@@ -28,7 +27,7 @@ func TestATakeOverRecoversAGroupWithoutCommands_extended(t *testing.T) {
 }
 
 func TestATakeOverRecoversAFewReplicasAtATime_long(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		const groups, nodes, atOnce = 10, 3, 8
 		var begun atomic.Int32
 		first, hangs := make(chan struct{}), make(chan struct{})

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
@@ -37,11 +39,11 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 	if err := os.WriteFile(own, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	engines := map[string]EngineDriver{"raft": r.driver}
-	for _, group := range []string{"notes", SystemGroup} {
+	engines := map[string]engine.Driver{"raft": r.driver}
+	for _, group := range []string{"notes", service.SystemGroup} {
 		var out bytes.Buffer
-		c := RecoverConfig{DataDir: nodes[0].dir, Group: group, Peers: []NodeID{"n1"}, Engines: engines, Out: &out}
-		if err := RecoverGroup(context.Background(), c); !errors.Is(err, ErrDenied) {
+		c := RecoverConfig{DataDir: nodes[0].dir, Group: group, Peers: []engine.NodeID{"n1"}, Engines: engines, Out: &out}
+		if err := RecoverGroup(context.Background(), c); !errors.Is(err, engine.ErrDenied) {
 			t.Fatalf("without accepting the loss: %v", err)
 		}
 		c.AcceptLoss = true
@@ -77,10 +79,10 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 	nodes[1] = r.start("n2")
 	r.eventually("the replica left behind stops", func() bool {
 		_, err := nodes[1].LocalStatus("notes")
-		return errors.Is(err, ErrNoSuchGroup)
+		return errors.Is(err, engine.ErrNoSuchGroup)
 	})
-	for _, op := range []ChangeOp{AddLearner, Promote} {
-		if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: op, Node: "n2"}); err != nil {
+	for _, op := range []engine.ChangeOp{engine.AddLearner, engine.Promote} {
+		if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", service.ChangeRequest{Op: op, Node: "n2"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,7 +91,7 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 		t.Error("its old data was not set aside")
 	}
 	r.eventually("the new replica has everything", func() bool {
-		a, err := nodes[1].Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})
+		a, err := nodes[1].Query(r.ctx(time.Second), "notes", service.ReadQuery{Consistency: service.Stale})
 		return err == nil && string(a.Value) == "kept after"
 	})
 }
@@ -101,7 +103,7 @@ func TestRecoverRefuses(t *testing.T) {
 		nodes := r.form(1)
 		r.create(nodes[0], "notes", 1)
 		r.propose(nodes[0], "notes", "x")
-		c := RecoverConfig{DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{nodes[0].id}, Engines: map[string]EngineDriver{"raft": w.driver()}}
+		c := RecoverConfig{DataDir: nodes[0].dir, Group: "notes", Peers: []engine.NodeID{nodes[0].id}, Engines: map[string]engine.Driver{"raft": w.driver()}}
 		check := func(want string, c RecoverConfig) {
 			t.Helper()
 			if err := RecoverGroup(context.Background(), c); err == nil || !strings.Contains(err.Error(), want) {
@@ -116,8 +118,8 @@ func TestRecoverRefuses(t *testing.T) {
 			return c
 		}
 		check("there are: ", with(func(c *RecoverConfig) { c.Group = "nothing" }))
-		check("must be one of the given peers", with(func(c *RecoverConfig) { c.Peers = []NodeID{"00000000-0000-4000-8000-000000000000"} }))
-		check("neither a node id nor", with(func(c *RecoverConfig) { c.Peers = []NodeID{"n7"} }))
+		check("must be one of the given peers", with(func(c *RecoverConfig) { c.Peers = []engine.NodeID{"00000000-0000-4000-8000-000000000000"} }))
+		check("neither a node id nor", with(func(c *RecoverConfig) { c.Peers = []engine.NodeID{"n7"} }))
 		check("not a node's data directory", with(func(c *RecoverConfig) { c.DataDir = t.TempDir() }))
 		check("cannot recover", with(func(c *RecoverConfig) { c.Engines = nil }))
 	})

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -45,22 +47,22 @@ func TestHaltedGroupIsResolvedThroughAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, nodes := withCrashingNotes(t)
 		r.propose(nodes[0], "orders", "before")
-		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
+		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("deadly")})
 		advice := "diarchy group resolve orders --at 2 --skip"
 		r.eventually("the group's status says what to do", func() bool {
 			gs, err := nodes[2].GroupStatus(r.ctx(15*time.Second), "orders")
 			return err == nil && slices.ContainsFunc(gs.Problems, func(p string) bool { return strings.Contains(p, advice) })
 		})
 		for _, n := range nodes {
-			if _, err := n.Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("more")}); !errors.Is(err, ErrHalted) || HappenedOf(err) != No {
+			if _, err := n.Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("more")}); !errors.Is(err, engine.ErrHalted) || engine.HappenedOf(err) != engine.No {
 				t.Errorf("%s: %v", n.name, err)
 			}
-			if err := n.ResolveDropping(r.ctx(15*time.Second), "orders", Resolution{At: 1, Skip: true}, nil); !errors.Is(err, ErrConflict) {
+			if err := n.ResolveDropping(r.ctx(15*time.Second), "orders", service.Resolution{At: 1, Skip: true}, nil); !errors.Is(err, engine.ErrConflict) {
 				t.Errorf("%s: another command: %v", n.name, err)
 			}
 		}
 		i := slices.IndexFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role != "leader" })
-		if err := nodes[i].ResolveDropping(r.ctx(15*time.Second), "orders", Resolution{At: 2, Skip: true}, nil); err != nil {
+		if err := nodes[i].ResolveDropping(r.ctx(15*time.Second), "orders", service.Resolution{At: 2, Skip: true}, nil); err != nil {
 			t.Fatal(err)
 		}
 		r.propose(nodes[0], "orders", "after")
@@ -89,12 +91,12 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 			}
 		}
 		nodes := r.form(3)
-		spec := GroupSpec{Name: "orders", Machine: "plugin:notes", Replicas: 3}
+		spec := service.GroupSpec{Name: "orders", Machine: "plugin:notes", Replicas: 3}
 		if _, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec); err != nil {
 			t.Fatal(err)
 		}
 		r.propose(nodes[0], "orders", "before")
-		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
+		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("deadly")})
 		all := func(state string) {
 			t.Helper()
 			r.eventually("all machines are "+state, func() bool {
@@ -112,14 +114,14 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 			"plugin:notes@2": followers[0].name + " rejected the new version",
 			"plugin:notes@3": "there is no machine plugin:notes@3",
 		} {
-			err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: machine}, nil)
-			if !errors.Is(err, ErrInvalid) || HappenedOf(err) != No || !strings.Contains(fmt.Sprint(err), says) {
+			err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: machine}, nil)
+			if !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No || !strings.Contains(fmt.Sprint(err), says) {
 				t.Errorf("%s: %v", machine, err)
 			}
 		}
 		all("halted")
 		o.lack("", "")
-		if err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: "plugin:notes@2"}, nil); err != nil {
+		if err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: "plugin:notes@2"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		all("running")
@@ -138,17 +140,17 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 func TestSkipWithoutAMemberNeedsConsentThroughAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, nodes := withCrashingNotes(t)
-		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
+		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("deadly")})
 		r.eventually("all are halted", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Machine.State != "halted" })
 		})
 		followers := slices.DeleteFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role == "leader" })
 		r.stop(followers[0].name)
-		err := followers[1].ResolveDropping(r.ctx(time.Minute), "orders", Resolution{At: 1, Skip: true}, nil)
-		if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "node "+followers[0].name+" does not answer") {
+		err := followers[1].ResolveDropping(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true}, nil)
+		if !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "node "+followers[0].name+" does not answer") {
 			t.Fatal(err)
 		}
-		r.must(followers[1].ResolveDropping(r.ctx(time.Minute), "orders", Resolution{At: 1, Skip: true, AcceptLoss: true}, nil))
+		r.must(followers[1].ResolveDropping(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true, AcceptLoss: true}, nil))
 		r.propose(followers[1], "orders", "after")
 	})
 }

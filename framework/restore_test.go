@@ -13,6 +13,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine"
@@ -22,7 +23,7 @@ import (
 // TestRestoreOfTheSystemGroup_extended restores an old backup of the catalogue, first into its own
 // cluster and then into a new one.
 func TestRestoreOfTheSystemGroup_extended(t *testing.T) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -47,7 +48,7 @@ func (r *rig) must(err error) {
 
 func (r *rig) restoreSystem(n *rigNode, backup []byte) *service.CatalogueReport {
 	r.t.Helper()
-	rep, err := n.Restore(r.ctx(30*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
+	rep, err := n.Restore(r.ctx(30*time.Second), service.SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
 	r.must(err)
 	return rep.Catalogue
 }
@@ -55,7 +56,7 @@ func (r *rig) restoreSystem(n *rigNode, backup []byte) *service.CatalogueReport 
 // loadNotes checks that a group which the restore of the system group has created takes commands only after its own restore.
 func (r *rig) loadNotes(n *rigNode, group string) {
 	r.t.Helper()
-	if _, err := n.Propose(r.ctx(15*time.Second), group, Command{Data: []byte("early")}); !errors.Is(err, ErrBusy) {
+	if _, err := n.Propose(r.ctx(15*time.Second), group, service.Command{Data: []byte("early")}); !errors.Is(err, engine.ErrBusy) {
 		r.t.Errorf("a command before the data of group %q: %v", group, err)
 	}
 	r.create(n, "source", 1)
@@ -77,7 +78,7 @@ func checkRestoreKeepsTheCluster(t *testing.T, r *rig) []byte {
 	r.must(nodes[0].PlaceLeader(r.ctx(15*time.Second), "dropped", service.LeaderPlace{Node: "n3"}))
 	r.must(nodes[0].SetAccess(r.ctx(15*time.Second), grant("removed")))
 	var backup bytes.Buffer
-	_, err := nodes[0].Backup(r.ctx(15*time.Second), SystemGroup, &backup)
+	_, err := nodes[0].Backup(r.ctx(15*time.Second), service.SystemGroup, &backup)
 	r.must(err)
 
 	r.must(nodes[0].RemoveAccess(r.ctx(15*time.Second), "removed"))
@@ -92,7 +93,7 @@ func checkRestoreKeepsTheCluster(t *testing.T, r *rig) []byte {
 	writes := make(chan error, 1)
 	go func() { // writes until the restore has ended
 		for ctx.Err() == nil {
-			if _, err := nodes[1].Propose(t.Context(), "later", Command{Data: []byte("w")}); errors.Is(err, ErrNoSuchGroup) {
+			if _, err := nodes[1].Propose(t.Context(), "later", service.Command{Data: []byte("w")}); errors.Is(err, engine.ErrNoSuchGroup) {
 				writes <- err
 				return
 			}
@@ -127,8 +128,8 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	other := newRig(t, r.driver)
 	small := other.form(1)[0]
 	other.atLevel(level.Max, small)
-	_, err := small.Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
-	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1 live nodes") {
+	_, err := small.Restore(r.ctx(15*time.Second), service.SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
+	if !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1 live nodes") {
 		t.Errorf("restored into a cluster that is too small: %v", err)
 	}
 	nodes := r.form(3)
@@ -146,12 +147,12 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	_, err = nodes[0].Backup(r.ctx(15*time.Second), "notes", &notes)
 	r.must(err)
 	for _, n := range nodes { // the leader and its followers
-		if _, err := n.Restore(r.ctx(15*time.Second), "notes", bytes.NewReader(notes.Bytes()), service.RestoreOptions{OnlyEmpty: true}); !errors.Is(err, ErrConflict) {
+		if _, err := n.Restore(r.ctx(15*time.Second), "notes", bytes.NewReader(notes.Bytes()), service.RestoreOptions{OnlyEmpty: true}); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("%s restores only a group without data, and group \"notes\" has some: %v", n.name, err)
 		}
 	}
 	for what, b := range map[string][]byte{"another machine": notes.Bytes(), "damaged": backup[:len(backup)/2]} {
-		if _, err := nodes[0].Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(b), service.RestoreOptions{}); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "nothing was changed") {
+		if _, err := nodes[0].Restore(r.ctx(15*time.Second), service.SystemGroup, bytes.NewReader(b), service.RestoreOptions{}); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -165,7 +166,7 @@ func checkCatalogueLearnsOfLostGroup(t *testing.T, r *rig) {
 	}
 	nodes := r.form(4)
 	r.atLevel(level.Max, nodes...)
-	system, err := nodes[0].GroupStatus(r.ctx(15*time.Second), SystemGroup)
+	system, err := nodes[0].GroupStatus(r.ctx(15*time.Second), service.SystemGroup)
 	r.must(err)
 	var members []*rigNode
 	var host *rigNode // has no replica of the system group
@@ -177,17 +178,17 @@ func checkCatalogueLearnsOfLostGroup(t *testing.T, r *rig) {
 		}
 	}
 	r.stop(members[0].name)
-	_, err = host.CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: "late", Machine: "builtin:notes", Nodes: []NodeID{host.id}, Replicas: 1})
+	_, err = host.CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: "late", Machine: "builtin:notes", Nodes: []engine.NodeID{host.id}, Replicas: 1})
 	r.must(err)
 	r.propose(host, "late", "kept")
 	r.stop(members[1].name)
 	r.stop(members[2].name)
-	r.must(RecoverGroup(t.Context(), RecoverConfig{DataDir: members[0].dir, Group: SystemGroup, Peers: []NodeID{members[0].id},
-		Engines: map[string]EngineDriver{"raft": r.driver}, AcceptLoss: true}))
+	r.must(RecoverGroup(t.Context(), RecoverConfig{DataDir: members[0].dir, Group: service.SystemGroup, Peers: []engine.NodeID{members[0].id},
+		Engines: map[string]engine.Driver{"raft": r.driver}, AcceptLoss: true}))
 	again := r.start(members[0].name)
 	r.eventually("the catalogue has the group again", func() bool {
 		groups, err := again.Groups(r.ctx(time.Second))
-		return err == nil && slices.ContainsFunc(groups, func(g GroupInfo) bool { return g.Name == "late" })
+		return err == nil && slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.Name == "late" })
 	})
 	if r.propose(again, "late", "more"); r.read(again, "late") != "kept more" {
 		t.Errorf("the group has %q", r.read(again, "late"))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -47,14 +48,14 @@ func (g *hookedGroup) allRun(machine, state string) {
 
 func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
-		if _, err := g.revert(false); !errors.Is(err, ErrConflict) {
+		if _, err := g.revert(false); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("without an upgrade: %v", err)
 		}
 		g.upgraded()
 		if r, err := g.revert(true); err != nil || r.To != "builtin:notes" || r.Number != 1 || r.Discarded != 1 {
 			t.Errorf("the dry run: %+v, %v", r, err)
 		}
-		if _, err := g.revertWith(service.RevertOptions{}); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "--from") {
+		if _, err := g.revertWith(service.RevertOptions{}); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "--from") {
 			t.Errorf("without the machine to leave: %v", err)
 		}
 		g.allRun("builtin:notes2", "saved later")
@@ -73,7 +74,7 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 		g.stop(g.followers[1].name)
 		g.followers[1] = g.start(g.followers[1].name)
 		g.allRun("builtin:notes", "saved on")
-		if _, err := g.revert(false); !errors.Is(err, ErrConflict) {
+		if _, err := g.revert(false); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("a second revert: %v", err)
 		}
 	})
@@ -153,9 +154,9 @@ func TestRevertAfterAFailedDeployNeedsTheBuild(t *testing.T) {
 		r.must(err)
 		for _, n := range r.nodes {
 			_, err = n.Revert(ctx, "notes", service.RevertOptions{DryRun: true})
-			r.expectError(err, ErrConflict, "never ran")
+			r.expectError(err, engine.ErrConflict, "never ran")
 			_, err = n.Revert(ctx, "notes", service.RevertOptions{From: failed.Machine})
-			r.expectError(err, ErrConflict, ", not notes@1")
+			r.expectError(err, engine.ErrConflict, ", not notes@1")
 		}
 		if got := r.read(r.nodes[0], "notes"); got != "one two" {
 			t.Fatalf("after the refusals, the group has %q", got)
@@ -182,7 +183,7 @@ func TestRevertPassesOverALeaderWhoseStateDiffers_extended(t *testing.T) {
 		ctx := g.ctx(time.Hour)
 		for _, n := range g.followers { // so no majority quarantines the leader
 			g.eventually(n.name+" is a learner", func() bool {
-				return g.leader.ChangeMembership(ctx, "notes", ChangeRequest{Op: Demote, Node: n.name}) == nil
+				return g.leader.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.Demote, Node: n.name}) == nil
 			})
 		}
 		g.rotsOn.Store(g.leader.name)
@@ -206,7 +207,7 @@ func TestRevertThatAMemberCannotLoadChangesNothing(t *testing.T) {
 			}
 			return nil
 		})
-		if _, err := g.revert(false); HappenedOf(err) != No || !strings.Contains(err.Error(), "not here") {
+		if _, err := g.revert(false); engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), "not here") {
 			t.Errorf("the revert: %v", err)
 		}
 		g.allRun("builtin:notes2", "saved later")
@@ -223,7 +224,7 @@ func TestRevertBehindAnotherUpgradeIsRefused(t *testing.T) {
 			_, err := g.upgrade(g.leader, "builtin:notes3")
 			return err
 		})
-		if _, err := g.revert(false); HappenedOf(err) != No || !strings.Contains(err.Error(), "has changed its machine") {
+		if _, err := g.revert(false); engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), "has changed its machine") {
 			t.Errorf("the revert: %v", err)
 		}
 		g.allRun("builtin:notes3", "saved later")
@@ -234,7 +235,7 @@ func TestRevertThatCannotBeLoadedIsCalledOff(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		g.upgraded()
 		g.on(failLoads)
-		if _, err := g.revert(false); HappenedOf(err) != Maybe {
+		if _, err := g.revert(false); engine.HappenedOf(err) != engine.Maybe {
 			t.Fatalf("the revert: %v", err)
 		}
 		at := g.awaitHaltAtRestore()
@@ -258,8 +259,8 @@ func TestCatalogueDropsAnUpgradeThatARecoveryHasLost(t *testing.T) {
 		}
 		g.eventually("the catalogue has the upgrade", func() bool { return listed() == "builtin:notes2" })
 		g.must(RecoverGroup(t.Context(), RecoverConfig{
-			DataDir: survivor.dir, Group: "notes", Peers: []NodeID{NodeID(survivor.name)}, AcceptLoss: true,
-			Engines: map[string]EngineDriver{"raft": g.driver}, Out: io.Discard,
+			DataDir: survivor.dir, Group: "notes", Peers: []engine.NodeID{engine.NodeID(survivor.name)}, AcceptLoss: true,
+			Engines: map[string]engine.Driver{"raft": g.driver}, Out: io.Discard,
 		}))
 		g.start(survivor.name)
 		g.eventually("the catalogue names the machine that runs", func() bool { return listed() == "builtin:notes" })

@@ -16,8 +16,11 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
 )
@@ -90,7 +93,7 @@ type rig struct {
 	t       *testing.T
 	cluster *noderig.Cluster
 	dir     string
-	driver  EngineDriver
+	driver  engine.Driver
 	tune    func(*NodeConfig)
 	log     *slog.Logger
 }
@@ -100,10 +103,10 @@ type rigNode struct {
 	member *inprocess.Member
 	name   string
 	dir    string
-	id     NodeID
+	id     engine.NodeID
 }
 
-func newRig(t *testing.T, driver EngineDriver) *rig {
+func newRig(t *testing.T, driver engine.Driver) *rig {
 	c := noderig.New(t)
 	r := &rig{t: t, cluster: c, dir: c.Dir, driver: driver}
 	if os.Getenv("DIARCHY_TEST_LOG") != "" {
@@ -137,7 +140,7 @@ func (r *rig) start(name string) *rigNode {
 
 func (r *rig) tryStart(name, dir string) (*rigNode, error) {
 	c := NodeConfig{
-		Name: name, DataDir: dir, Engines: map[string]EngineDriver{"raft": r.driver},
+		Name: name, DataDir: dir, Engines: map[string]engine.Driver{"raft": r.driver},
 		Machines: func(_, m string) (fsm.Factory, error) {
 			if m != "builtin:notes" {
 				return nil, fmt.Errorf("there is no machine %q", m)
@@ -150,7 +153,7 @@ func (r *rig) tryStart(name, dir string) (*rigNode, error) {
 	if r.tune != nil {
 		r.tune(&c)
 	}
-	m, err := r.cluster.Start(r.t.Context(), c, NewFaults())
+	m, err := r.cluster.Start(r.t.Context(), c, streamnet.NewFaults())
 	if err != nil {
 		return nil, err
 	}
@@ -185,9 +188,9 @@ func (r *rig) eventually(what string, ok func() bool) {
 	eventually.True(r.t, what, ok)
 }
 
-func (r *rig) create(n *rigNode, name string, replicas int) GroupInfo {
+func (r *rig) create(n *rigNode, name string, replicas int) service.GroupInfo {
 	r.t.Helper()
-	info, err := n.CreateGroup(r.ctx(15*time.Second), GroupSpec{Name: name, Machine: "builtin:notes", Replicas: replicas})
+	info, err := n.CreateGroup(r.ctx(15*time.Second), service.GroupSpec{Name: name, Machine: "builtin:notes", Replicas: replicas})
 	if err != nil {
 		r.t.Fatalf("create %s: %v", name, err)
 	}
@@ -196,15 +199,15 @@ func (r *rig) create(n *rigNode, name string, replicas int) GroupInfo {
 
 // propose executes a command exactly once. It retries, because the group may be between
 // two leaders.
-func (r *rig) propose(n *rigNode, group, data string) Receipt {
+func (r *rig) propose(n *rigNode, group, data string) service.Receipt {
 	r.t.Helper()
 	ctx := r.ctx(20 * time.Second)
-	var id SessionID
+	var id service.SessionID
 	_, _ = rand.Read(id[:])
-	c := Command{Data: []byte(data), Session: Session{ID: id, Seq: 1}}
-	err := n.OpenSession(ctx, group, id, SessionOptions{})
+	c := service.Command{Data: []byte(data), Session: service.Session{ID: id, Seq: 1}}
+	err := n.OpenSession(ctx, group, id, service.SessionOptions{})
 	for {
-		var out Receipt
+		var out service.Receipt
 		if err == nil {
 			if out, err = n.Propose(ctx, group, c); err == nil {
 				return out
@@ -214,13 +217,13 @@ func (r *rig) propose(n *rigNode, group, data string) Receipt {
 			r.t.Fatalf("propose %q to %s through %s: %v", data, group, n.name, err)
 		}
 		time.Sleep(20 * time.Millisecond)
-		err = n.OpenSession(ctx, group, id, SessionOptions{})
+		err = n.OpenSession(ctx, group, id, service.SessionOptions{})
 	}
 }
 
 func (r *rig) read(n *rigNode, group string) string {
 	r.t.Helper()
-	a, err := n.Query(r.ctx(15*time.Second), group, ReadQuery{})
+	a, err := n.Query(r.ctx(15*time.Second), group, service.ReadQuery{})
 	if err != nil {
 		r.t.Fatalf("query %s through %s: %v", group, n.name, err)
 	}

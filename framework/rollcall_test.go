@@ -11,6 +11,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -26,7 +27,7 @@ type rollRig struct {
 }
 
 func withRollRig(t *testing.T, test func(*testing.T, *rollRig)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &rollRig{rig: newRig(t, driver), ahead: map[string]*atomic.Int64{"n1": {}, "n2": {}, "n3": {}}}
@@ -53,11 +54,11 @@ func (r *rollRig) lead(n *rigNode) {
 }
 
 // recoverFirst recovers groups on n1, which is stopped, and starts it.
-func (r *rollRig) recoverFirst(groups ...string) { r.recoverWith([]NodeID{"n1"}, groups...) }
+func (r *rollRig) recoverFirst(groups ...string) { r.recoverWith([]engine.NodeID{"n1"}, groups...) }
 
-func (r *rollRig) recoverWith(peers []NodeID, groups ...string) {
+func (r *rollRig) recoverWith(peers []engine.NodeID, groups ...string) {
 	for _, group := range groups {
-		c := RecoverConfig{DataDir: r.nodes[0].dir, Group: group, Peers: peers, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": r.driver}}
+		c := RecoverConfig{DataDir: r.nodes[0].dir, Group: group, Peers: peers, AcceptLoss: true, Engines: map[string]engine.Driver{"raft": r.driver}}
 		if err := RecoverGroup(r.t.Context(), c); err != nil {
 			r.t.Fatal(err)
 		}
@@ -66,13 +67,13 @@ func (r *rollRig) recoverWith(peers []NodeID, groups ...string) {
 }
 
 // expectOnly writes through a node until the history acknowledges that. No other may answer first.
-func (r *rollRig) expectOnly(history UUID, n *rigNode) {
+func (r *rollRig) expectOnly(history engine.UUID, n *rigNode) {
 	r.eventually("the recovered group answers through "+n.name, func() bool {
-		a, err := n.Query(r.ctx(time.Second), "notes", ReadQuery{})
+		a, err := n.Query(r.ctx(time.Second), "notes", service.ReadQuery{})
 		if err == nil && a.Token.History != history {
 			r.t.Fatal("the former members have answered a read")
 		}
-		receipt, err := n.Propose(r.ctx(time.Second), "notes", Command{Data: []byte("x")})
+		receipt, err := n.Propose(r.ctx(time.Second), "notes", service.Command{Data: []byte("x")})
 		if err == nil && receipt.Token.History != history {
 			r.t.Fatal("the former members have acknowledged a command")
 		}
@@ -84,13 +85,13 @@ func (r *rollRig) expectRetired() {
 	for _, n := range r.nodes[1:] {
 		r.eventually("the replica on "+n.name+" is retired", func() bool {
 			_, err := n.LocalStatus("notes")
-			return errors.Is(err, ErrNoSuchGroup)
+			return errors.Is(err, engine.ErrNoSuchGroup)
 		})
 	}
 }
 
 func TestFormerMajorityStartsAgain_extended(t *testing.T) {
-	for name, groups := range map[string][]string{"with the catalogue": {"notes", SystemGroup}, "without": {"notes"}} {
+	for name, groups := range map[string][]string{"with the catalogue": {"notes", service.SystemGroup}, "without": {"notes"}} {
 		t.Run(name, func(t *testing.T) {
 			withRollRig(t, func(t *testing.T, r *rollRig) {
 				for _, n := range r.nodes {
@@ -113,7 +114,7 @@ func TestFormerMajorityWasOnlyCutOff(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		r.stop("n1")
 		heal := r.cluster.Cut([]string{"n1"}, []string{"n2", "n3"})
-		r.recoverFirst("notes", SystemGroup)
+		r.recoverFirst("notes", service.SystemGroup)
 		history := r.propose(r.nodes[0], "notes", "recovered").Token.History
 		r.propose(r.nodes[1], "notes", "lost")
 		heal()
@@ -126,7 +127,7 @@ func TestRecoveredNodeStopsFormerMembersBeforeItServes(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		r.stop("n1")
 		r.propose(r.nodes[1], "notes", "lost")
-		r.recoverFirst("notes", SystemGroup)
+		r.recoverFirst("notes", service.SystemGroup)
 		r.expectOnly(r.propose(r.nodes[0], "notes", "recovered").Token.History, r.nodes[1])
 	})
 }
@@ -136,7 +137,7 @@ func TestRecoveryWithoutLeaderEndsWithItsNode(t *testing.T) {
 		n2 := r.nodes[1]
 		r.lead(n2)
 		r.stop("n1")
-		r.recoverWith([]NodeID{"n1", "n2"}, "notes", SystemGroup)
+		r.recoverWith([]engine.NodeID{"n1", "n2"}, "notes", service.SystemGroup)
 		r.eventually("the replica says why it does not serve", func() bool {
 			s, _ := n2.LocalStatus("notes")
 			return strings.Contains(s.Warning, "node n1 says that the group was recovered")
@@ -156,7 +157,7 @@ func TestRecoveryWithoutLeaderEndsWithItsNode(t *testing.T) {
 func (r *rollRig) expectTime(n *rigNode, ahead time.Duration) {
 	r.t.Helper()
 	number := r.propose(n, "notes", "x").Token.Number
-	var s ReplicaStatus
+	var s service.ReplicaStatus
 	r.eventually("the replica has the command", func() bool {
 		s, _ = n.LocalStatus("notes")
 		return s.Number >= number

@@ -8,22 +8,23 @@ import (
 	"testing"
 	"testing/synctest"
 
-	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // refusing is an engine that fails a proposal if the test has an error for it.
 type refusing struct {
-	Engine
-	host    Host
-	refusal func(Proposal) error
+	engine.Engine
+	host    engine.Host
+	refusal func(engine.Proposal) error
 }
 
-func (e refusing) Propose(batch []Proposal) {
+func (e refusing) Propose(batch []engine.Proposal) {
 	for _, p := range batch {
 		if err := e.refusal(p); err != nil {
-			e.host.Resolve([]Outcome{{Ref: p.Ref, Err: err}})
+			e.host.Resolve([]engine.Outcome{{Ref: p.Ref, Err: err}})
 		} else {
-			e.Engine.Propose([]Proposal{p})
+			e.Engine.Propose([]engine.Proposal{p})
 		}
 	}
 }
@@ -35,16 +36,16 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 		var again, maybe atomic.Int64 // how often the leader's engine got these commands
 		d := newSharedWorld().driver()
 		open := d.New
-		d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+		d.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			e, err := open(ctx, c)
-			return refusing{e, c.Host, func(p Proposal) error {
+			return refusing{e, c.Host, func(p engine.Proposal) error {
 				switch last := p.Data[len(p.Data)-1]; {
-				case c.Group.Name != "notes" || p.Kind != KindCommand:
+				case c.Group.Name != "notes" || p.Kind != engine.KindCommand:
 				case last == 'a' && again.Add(1) <= 2:
-					return ErrNotLeader
+					return engine.ErrNotLeader
 				case last == 'm':
 					maybe.Add(1)
-					return ErrMaybe
+					return engine.ErrMaybe
 				}
 				return nil
 			}}, err
@@ -58,13 +59,13 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 			r.propose(n, "notes", "x")
 			var elsewhere error
 			if n != leader {
-				elsewhere = ErrNotLeader
+				elsewhere = engine.ErrNotLeader
 			}
 			var answers sync.WaitGroup
 			check := func(what string, want ...error) func(int, error) {
 				answers.Add(len(want))
 				return func(i int, err error) {
-					if !errors.Is(err, want[i]) || want[i] != nil && HappenedOf(err) != HappenedOf(want[i]) {
+					if !errors.Is(err, want[i]) || want[i] != nil && engine.HappenedOf(err) != engine.HappenedOf(want[i]) {
 						t.Errorf("%s %d on %s: %v, not %v", what, i, n.name, err, want[i])
 					}
 					answers.Done()
@@ -72,18 +73,18 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 			}
 			again.Store(1)
 			maybe.Store(0)
-			write := check("command", elsewhere, ErrMaybe, ErrNotLeader, nil) // a stream's command that waited would be overtaken
-			n.ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("n"), NoForward: true}, {Data: []byte("m")}, {Data: []byte("a")}, {Data: []byte("x")}},
-				func(i int, _ Receipt, err error) { write(i, err) })
+			write := check("command", elsewhere, engine.ErrMaybe, engine.ErrNotLeader, nil) // a stream's command that waited would be overtaken
+			n.ProposeAsync(r.ctx(beforeGivenUp), "notes", []service.Command{{Data: []byte("n"), NoForward: true}, {Data: []byte("m")}, {Data: []byte("a")}, {Data: []byte("x")}},
+				func(i int, _ service.Receipt, err error) { write(i, err) })
 			read := check("read", nil, elsewhere, nil, nil)
-			n.QueryAsync(r.ctx(beforeGivenUp), "notes", []ReadQuery{{Consistency: Stale}, {NoForward: true}, {}, {Consistency: FromLeader}},
-				func(i int, _ Answer, err error) { read(i, err) })
+			n.QueryAsync(r.ctx(beforeGivenUp), "notes", []service.ReadQuery{{Consistency: service.Stale}, {NoForward: true}, {}, {Consistency: service.FromLeader}},
+				func(i int, _ service.Answer, err error) { read(i, err) })
 			answers.Wait()
 			if again.Load() != 2 || maybe.Load() != 1 {
 				t.Errorf("on %s, the refused command was sent %d times, and the unknown one %d times", n.name, again.Load()-1, maybe.Load())
 			}
 			again.Store(0) // the command of a caller that waits is sent again
-			if _, err := n.Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("a")}); err != nil || again.Load() != 3 {
+			if _, err := n.Propose(r.ctx(beforeGivenUp), "notes", service.Command{Data: []byte("a")}); err != nil || again.Load() != 3 {
 				t.Errorf("on %s, after %d attempts: %v", n.name, again.Load(), err)
 			}
 		}
@@ -102,11 +103,11 @@ func TestRedirectFollowsTheLeader(t *testing.T) {
 		r.propose(others[0], "notes", "x")
 		redirects := []func() error{
 			func() error {
-				_, err := others[0].Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("n"), NoForward: true})
+				_, err := others[0].Propose(r.ctx(beforeGivenUp), "notes", service.Command{Data: []byte("n"), NoForward: true})
 				return err
 			},
 			func() error {
-				_, err := others[0].Query(r.ctx(beforeGivenUp), "notes", ReadQuery{NoForward: true})
+				_, err := others[0].Query(r.ctx(beforeGivenUp), "notes", service.ReadQuery{NoForward: true})
 				return err
 			},
 		}
@@ -116,7 +117,7 @@ func TestRedirectFollowsTheLeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.eventually("the redirect names the new leader", func() bool {
-				var e *Error
+				var e *engine.Error
 				return errors.As(redirect(), &e) && e.Leader == next.ID()
 			})
 		}
@@ -129,10 +130,10 @@ type outcast struct {
 	out *atomic.Bool
 }
 
-func (e outcast) Status() EngineStatus {
+func (e outcast) Status() engine.Status {
 	s := e.Engine.Status()
 	if e.out.Load() {
-		s.Leader, s.Membership = "", Membership{}
+		s.Leader, s.Membership = "", engine.Membership{}
 	}
 	return s
 }
@@ -143,15 +144,15 @@ func TestStreamPassesByAReplicaThatIsNoMember(t *testing.T) {
 		var out sync.Map
 		d := newSharedWorld().driver()
 		open := d.New
-		d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+		d.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			e, err := open(ctx, c)
 			is := new(atomic.Bool)
 			if c.Group.Name == "notes" {
 				out.Store(c.Self, is)
 			}
-			return outcast{refusing{e, c.Host, func(Proposal) error {
+			return outcast{refusing{e, c.Host, func(engine.Proposal) error {
 				if is.Load() {
-					return ErrNotLeader
+					return engine.ErrNotLeader
 				}
 				return nil
 			}}, is}, err
@@ -165,7 +166,7 @@ func TestStreamPassesByAReplicaThatIsNoMember(t *testing.T) {
 		is, _ := out.Load(followers[0].ID())
 		is.(*atomic.Bool).Store(true)
 		answer := make(chan error, 1)
-		followers[0].ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("y")}}, func(_ int, _ Receipt, err error) { answer <- err })
+		followers[0].ProposeAsync(r.ctx(beforeGivenUp), "notes", []service.Command{{Data: []byte("y")}}, func(_ int, _ service.Receipt, err error) { answer <- err })
 		if err := <-answer; err != nil {
 			t.Error(err)
 		}

@@ -89,7 +89,7 @@ type couponGroup struct {
 }
 
 func withCoupons(t *testing.T, clusterLevel int, test func(*testing.T, *couponGroup)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := &couponGroup{rig: newRig(t, driver)}
@@ -107,13 +107,13 @@ func withCoupons(t *testing.T, clusterLevel int, test func(*testing.T, *couponGr
 
 func (g *couponGroup) createOn(machine string) {
 	g.t.Helper()
-	_, err := g.nodes[0].CreateGroup(g.ctx(time.Minute), GroupSpec{Name: "coupons", Machine: "builtin:" + machine, Replicas: 3})
+	_, err := g.nodes[0].CreateGroup(g.ctx(time.Minute), service.GroupSpec{Name: "coupons", Machine: "builtin:" + machine, Replicas: 3})
 	g.must(err)
 }
 
 func (g *couponGroup) issue(when string, isSecret bool) {
 	g.t.Helper()
-	r, err := g.nodes[0].Propose(g.ctx(time.Minute), "coupons", Command{Data: issueCoupon.MustEncode("")})
+	r, err := g.nodes[0].Propose(g.ctx(time.Minute), "coupons", service.Command{Data: issueCoupon.MustEncode("")})
 	g.must(err)
 	var c coupon
 	g.must(json.Unmarshal(r.Value, &c))
@@ -130,7 +130,7 @@ func (g *couponGroup) upgradeTo(machine string, o service.UpgradeOptions) servic
 }
 
 func (g *couponGroup) listOn(n *rigNode) (all []coupon) {
-	a, err := n.Query(g.ctx(time.Second), "coupons", ReadQuery{Data: listCoupons.MustEncode(struct{}{}), Consistency: Stale, NoForward: true})
+	a, err := n.Query(g.ctx(time.Second), "coupons", service.ReadQuery{Data: listCoupons.MustEncode(struct{}{}), Consistency: service.Stale, NoForward: true})
 	if err == nil {
 		g.must(json.Unmarshal(a.Value, &all))
 	}
@@ -240,9 +240,9 @@ func TestRepairsKeepTheSeed(t *testing.T) {
 	withCoupons(t, level.Seeds, func(t *testing.T, g *couponGroup) {
 		g.createOn("fragile")
 		g.issue("in a new group", true)
-		_, _ = g.nodes[0].Propose(g.ctx(15*time.Second), "coupons", Command{Data: issueCoupon.MustEncode("deadly")})
+		_, _ = g.nodes[0].Propose(g.ctx(15*time.Second), "coupons", service.Command{Data: issueCoupon.MustEncode("deadly")})
 		time.Sleep(time.Minute) // until all replicas have halted
-		g.must(g.nodes[0].ResolveDropping(g.ctx(time.Minute), "coupons", Resolution{At: 2, Upgrade: "builtin:mended"}, nil))
+		g.must(g.nodes[0].ResolveDropping(g.ctx(time.Minute), "coupons", service.Resolution{At: 2, Upgrade: "builtin:mended"}, nil))
 		g.eventually("the command is executed", func() bool { g.issued = g.listOn(g.nodes[0]); return len(g.issued) == 2 })
 		g.issue("after a decision", true)
 		time.Sleep(10 * time.Second) // for the snapshot, from which the replay passes the next upgrade and its seed

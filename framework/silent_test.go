@@ -11,6 +11,7 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // These tests use a node without a replica of the group, while nodes with a replica are
@@ -40,16 +41,16 @@ func TestReadsSkipSilentReplicas(t *testing.T) {
 		replicas := append(followers, leader)
 		slices.SortFunc(replicas, func(a, b *rigNode) int { return cmp.Compare(a.id, b.id) }) // the order in which they are asked
 		for _, silent := range replicas[:2] {
-			outsider.member.Faults.Cut(silent.id, BothWays)
+			outsider.member.Faults.Cut(silent.id, streamnet.BothWays)
 		}
-		if a, err := outsider.Query(r.ctx(beforeGivenUp), "notes", ReadQuery{Consistency: Stale}); err != nil || len(a.Value) == 0 {
+		if a, err := outsider.Query(r.ctx(beforeGivenUp), "notes", service.ReadQuery{Consistency: service.Stale}); err != nil || len(a.Value) == 0 {
 			t.Errorf("a stale read: %q, %v", a.Value, err)
 		}
 		if now, err := outsider.WaitAfter(r.ctx(beforeGivenUp), "notes", service.Token{}); err != nil || now.Number == 0 {
 			t.Errorf("wait for a command: %d, %v", now.Number, err)
 		}
 		enough := errors.New("enough")
-		if err := outsider.TailFrom(r.ctx(beforeGivenUp), "notes", service.Token{Number: 1}, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
+		if err := outsider.TailFrom(r.ctx(beforeGivenUp), "notes", service.Token{Number: 1}, func(service.TailEntry) error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("tail: %v", err)
 		}
 	})
@@ -63,7 +64,7 @@ func TestTailLeavesSilentReplica(t *testing.T) {
 		ctx, cancel := context.WithCancel(r.ctx(time.Minute))
 		ended := make(chan error, 1)
 		go func() {
-			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 1}, func(e TailEntry) error { heard <- string(e.Data); return nil })
+			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 1}, func(e service.TailEntry) error { heard <- string(e.Data); return nil })
 		}()
 		for _, want := range []string{"x", "y"} {
 			if got := <-heard; got != want {
@@ -71,7 +72,7 @@ func TestTailLeavesSilentReplica(t *testing.T) {
 			}
 		}
 		for _, silent := range followers {
-			outsider.member.Faults.Cut(silent.id, BothWays)
+			outsider.member.Faults.Cut(silent.id, streamnet.BothWays)
 			r.miss(silent)
 		}
 		r.propose(leader, "notes", "z")
@@ -92,18 +93,18 @@ func TestTailLeavesSilentReplica(t *testing.T) {
 func TestSilentLeaderIsReplacedWithoutLocalReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, outsider, leader, followers := formWithOutsider(t, nil)
-		outsider.member.Faults.Cut(leader.id, BothWays)
+		outsider.member.Faults.Cut(leader.id, streamnet.BothWays)
 		ctx := r.ctx(beforeGivenUp)
 		ended := make(chan error, 2)
-		go func() { _, err := outsider.Query(ctx, "notes", ReadQuery{}); ended <- err }()
-		go func() { ended <- outsider.OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
+		go func() { _, err := outsider.Query(ctx, "notes", service.ReadQuery{}); ended <- err }()
+		go func() { ended <- outsider.OpenSession(ctx, "notes", service.SessionID{1}, service.SessionOptions{}) }()
 		handOver(ctx, r, followers)
 		for range 2 {
 			if err := <-ended; err != nil {
 				t.Error(err)
 			}
 		}
-		if _, err := outsider.Propose(ctx, "notes", Command{Data: []byte("z"), Session: Session{ID: SessionID{1}, Seq: 1}}); err != nil {
+		if _, err := outsider.Propose(ctx, "notes", service.Command{Data: []byte("z"), Session: service.Session{ID: service.SessionID{1}, Seq: 1}}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -113,7 +114,7 @@ func TestSilentLeaderIsReplacedWithoutLocalReplica(t *testing.T) {
 func TestStatusSkipsSilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, outsider, leader, followers := formWithOutsider(t, func(c *NodeConfig) { c.CallTimeout = time.Minute })
-		outsider.member.Faults.Cut(followers[0].id, BothWays)
+		outsider.member.Faults.Cut(followers[0].id, streamnet.BothWays)
 		r.miss(followers[0])
 		r.eventually("a status without the silent node", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)

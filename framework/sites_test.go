@@ -13,6 +13,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/catalogue"
@@ -33,14 +34,14 @@ var (
 	eastZones, westZones = []string{"a", "b", "c"}, []string{"x", "y", "z"}
 )
 
-func onBothEngines(t *testing.T, test func(*testing.T, EngineDriver)) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+func onBothEngines(t *testing.T, test func(*testing.T, engine.Driver)) {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, driver) }) })
 	}
 }
 
 // newTwoSites returns when the standby has the system group and the group "notes", with the command "one".
-func newTwoSites(t *testing.T, driver EngineDriver, more func(*NodeConfig)) *twoSites {
+func newTwoSites(t *testing.T, driver engine.Driver, more func(*NodeConfig)) *twoSites {
 	s := &twoSites{rig: newRig(t, driver)}
 	s.inZones("abcxyz", more)
 	for _, e := range eastNames {
@@ -102,12 +103,12 @@ func byName(rep service.TakeOverReport) map[string]service.TakenGroup {
 // expectRecoveredOnce checks that a group has had one recovery, on these nodes.
 func (s *twoSites) expectRecoveredOnce(group string, on ...*rigNode) {
 	s.t.Helper()
-	var status GroupStatus
+	var status service.GroupStatus
 	s.eventually("the node's catalogue has the recovery", func() bool {
 		status, _ = on[0].GroupStatus(s.ctx(time.Minute), group)
 		return status.Incarnation > 0
 	})
-	var ids []NodeID
+	var ids []engine.NodeID
 	for _, n := range on {
 		ids = append(ids, n.id)
 		if kept, _ := filepath.Glob(filepath.Join(n.dir, "groups", status.ID.String()+".before-recovery-*")); len(kept) != 1 {
@@ -134,7 +135,7 @@ func (r *rig) expectError(err, want error, text string) {
 }
 
 func TestAStandbyHasLearnersAndNoVotes_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, func(c *NodeConfig) { c.ReplaceAfter = 2 * time.Second })
 		first, ctx := s.east[0], s.ctx(time.Hour)
 		s.must(first.SetAutoMoves(ctx, true))
@@ -146,12 +147,12 @@ func TestAStandbyHasLearnersAndNoVotes_extended(t *testing.T) {
 		s.must(first.DestroyGroup(ctx, "later", "later"))
 
 		const refusal = "belongs to the standby"
-		s.expectError(first.ChangeMembership(ctx, "notes", ChangeRequest{Op: Promote, Node: "n4"}), ErrConflict, refusal)
-		s.expectError(first.Replace(ctx, "notes", "n1", "n4", false), ErrConflict, refusal)
-		_, err := first.CreateGroup(ctx, GroupSpec{Name: "there", Machine: "builtin:notes", Nodes: []NodeID{"n4"}})
-		s.expectError(err, ErrConflict, refusal)
-		_, err = first.CreateGroup(ctx, GroupSpec{Name: "five", Machine: "builtin:notes", Replicas: 5})
-		s.expectError(err, ErrInvalid, "3 live nodes")
+		s.expectError(first.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.Promote, Node: "n4"}), engine.ErrConflict, refusal)
+		s.expectError(first.Replace(ctx, "notes", "n1", "n4", false), engine.ErrConflict, refusal)
+		_, err := first.CreateGroup(ctx, service.GroupSpec{Name: "there", Machine: "builtin:notes", Nodes: []engine.NodeID{"n4"}})
+		s.expectError(err, engine.ErrConflict, refusal)
+		_, err = first.CreateGroup(ctx, service.GroupSpec{Name: "five", Machine: "builtin:notes", Replicas: 5})
+		s.expectError(err, engine.ErrInvalid, "3 live nodes")
 		if moves := s.rebalanceAll(first); len(moves) > 0 {
 			t.Fatalf("a rebalance has made %+v", moves)
 		}
@@ -173,19 +174,19 @@ func TestAStandbyHasLearnersAndNoVotes_extended(t *testing.T) {
 		back := s.start("n4")
 		s.eventually("one learner is enough for no lag", func() bool { return s.healthOf(first).Standby.Lag == 0 })
 		s.eventually("the standby serves reads", func() bool {
-			a, _ := back.Query(ctx, "notes", ReadQuery{Consistency: Stale})
+			a, _ := back.Query(ctx, "notes", service.ReadQuery{Consistency: service.Stale})
 			return string(a.Value) == "one two"
 		})
 	})
 }
 
 func TestAPlannedSwitchOfSitesLosesNothing_long(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		first, ctx := s.east[0], s.ctx(time.Hour)
-		_, err := first.CreateGroup(ctx, GroupSpec{Name: "tied", Machine: "builtin:notes", Nodes: []NodeID{"n2"}})
+		_, err := first.CreateGroup(ctx, service.GroupSpec{Name: "tied", Machine: "builtin:notes", Nodes: []engine.NodeID{"n2"}})
 		s.must(err)
-		s.expectError(first.SetStandby(ctx, eastZones, false), ErrConflict, "would be the standby: tied;")
+		s.expectError(first.SetStandby(ctx, eastZones, false), engine.ErrConflict, "would be the standby: tied;")
 		s.must(first.SetStandby(ctx, eastZones, true))
 		s.stop("n1") // the node that had the command
 		first = s.start("n1")
@@ -228,13 +229,13 @@ func TestSitesSwitchWhileNodesRunDifferentReleases_extended(t *testing.T) {
 }
 
 func TestAStandbyTakesOverAndTheOldSiteReturns_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
 		_, err := s.west[0].TakeOver(ctx, true)
-		s.expectError(err, ErrConflict, "of the other side answers")
+		s.expectError(err, engine.ErrConflict, "of the other side answers")
 		_, err = old.TakeOver(ctx, true)
-		s.expectError(err, ErrConflict, "does not belong to the standby")
+		s.expectError(err, engine.ErrConflict, "does not belong to the standby")
 
 		before := s.propose(old, "notes", "two")
 		time.Sleep(time.Second)
@@ -282,13 +283,13 @@ func TestAStandbyTakesOverAndTheOldSiteReturns_extended(t *testing.T) {
 		if got, problems := s.read(old, "notes"), s.problemNames(old); got != "one two three" || !slices.Equal(problems, []string{"site-out"}) {
 			t.Fatalf("the old site reads %q, and the problems are %q", got, problems)
 		}
-		s.expectError(old.ChangeMembership(ctx, "notes", ChangeRequest{Op: AddLearner, Node: "n1"}), ErrConflict, "is out")
+		s.expectError(old.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.AddLearner, Node: "n1"}), engine.ErrConflict, "is out")
 
 		s.takeBack(s.west[0], eastZones)
 		s.awaitPlace(old, "notes", "XYZabc")
 		s.awaitPlace(old, "system", "XYZabc")
-		_, err = old.Propose(ctx, "meanwhile", Command{Data: []byte("x")})
-		s.expectError(err, ErrNoSuchGroup, "")
+		_, err = old.Propose(ctx, "meanwhile", service.Command{Data: []byte("x")})
+		s.expectError(err, engine.ErrNoSuchGroup, "")
 		// It has the two new replicas, the two old ones, and that of the group which only it had.
 		if dirs, _ := os.ReadDir(filepath.Join(old.dir, "groups")); len(dirs) != 5 {
 			t.Fatalf("the old site has %v", dirs)
@@ -318,7 +319,7 @@ func TestClientsAreNotSentToASiteThatIsOut_extended(t *testing.T) {
 			t.Fatalf("before the take-over, clients get %q, and the active side has the problems %q", got, old)
 		}
 		s.takeOver(through)
-		s.expectError(through.SetStandby(ctx, eastZones, false), ErrConflict, "may not know it yet: n1, n2, n3;")
+		s.expectError(through.SetStandby(ctx, eastZones, false), engine.ErrConflict, "may not know it yet: n1, n2, n3;")
 		s.miss(s.east[2])
 		s.eventually("a node of it is drained", func() bool {
 			rep, _ := through.DrainNode(ctx, service.DrainRequest{Node: "n3"})
@@ -342,7 +343,7 @@ func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby_extended(t *testing.
 		s.takeOver(through)
 		s.drain(s.east[0], westNames)
 		heal()
-		s.expectError(through.SetStandby(ctx, eastZones, false), ErrConflict, "still run their old replicas: n1, n2, n3;")
+		s.expectError(through.SetStandby(ctx, eastZones, false), engine.ErrConflict, "still run their old replicas: n1, n2, n3;")
 		if problems := s.problemNames(through); !slices.Contains(problems, "site-out") {
 			t.Errorf("the problems are %q", problems)
 		}
@@ -389,7 +390,7 @@ func TestASiteThatHasDrainedTheOtherReportsItsTakeOver_long(t *testing.T) {
 
 // Whoever takes the commands after the reported one for lost, and repeats them, must not execute one twice.
 func TestATakeOverNamesTheLastCommandThatItKeeps_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		last := s.propose(s.east[0], "notes", "two").Token.Number
 		time.Sleep(time.Second)
@@ -421,12 +422,12 @@ func TestATakeOverNeedsAMajorityThatHearsNoVoter_extended(t *testing.T) {
 		ctx := s.ctx(time.Hour)
 		s.cluster.Cut(eastNames, westNames[:2])
 		_, err := s.west[0].TakeOver(ctx, true)
-		s.expectError(err, ErrConflict, "answers node n6")
+		s.expectError(err, engine.ErrConflict, "answers node n6")
 		s.cut()
 		s.stop("n5")
 		s.stop("n6")
 		_, err = s.west[0].TakeOver(ctx, true)
-		s.expectError(err, ErrConflict, "do not answer: n5, n6")
+		s.expectError(err, engine.ErrConflict, "do not answer: n5, n6")
 
 		s.west[1] = s.start("n5")
 		s.eventually("a majority answers", func() bool { _, err := s.west[0].TakeOver(ctx, false); return err == nil })
@@ -445,7 +446,7 @@ func TestATakeOverNeedsAMajorityThatHearsNoVoter_extended(t *testing.T) {
 
 // TestTwoOperatorsSeeDifferentNodes_extended has n4 and n6 choose different survivors, because they do not reach each other.
 func TestTwoOperatorsSeeDifferentNodes_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		s.cut()
 		s.cluster.Cut([]string{"n4"}, []string{"n6"})
@@ -490,7 +491,7 @@ func TestATakeOverLeavesGroupsThatItCannotRecover_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
-		_, err := old.CreateGroup(ctx, GroupSpec{Name: "cache", Machine: "builtin:notes", Durability: "memory"})
+		_, err := old.CreateGroup(ctx, service.GroupSpec{Name: "cache", Machine: "builtin:notes", Durability: "memory"})
 		s.must(err)
 		s.awaitPlace(old, "cache", "ABCxyz")
 		s.create(old, "alone", 1)
@@ -524,7 +525,7 @@ func TestANodeThatIsOutAcknowledgesNothing_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
-		_, err := old.CreateGroup(ctx, GroupSpec{Name: "cache", Machine: "builtin:notes", Durability: "memory"})
+		_, err := old.CreateGroup(ctx, service.GroupSpec{Name: "cache", Machine: "builtin:notes", Durability: "memory"})
 		s.must(err)
 		s.awaitPlace(old, "cache", "ABCxyz")
 		heal := s.cut()
@@ -536,7 +537,7 @@ func TestANodeThatIsOutAcknowledgesNothing_extended(t *testing.T) {
 		for _, n := range s.east {
 			s.eventually("the old site has heard of it", func() bool { return s.healthOf(n).Standby == nil })
 		}
-		if _, err := old.Propose(s.ctx(5*time.Second), "cache", Command{Data: []byte("x")}); err == nil {
+		if _, err := old.Propose(s.ctx(5*time.Second), "cache", service.Command{Data: []byte("x")}); err == nil {
 			t.Fatalf("a command was acknowledged, with the group in %s", s.placeOf(old, "cache"))
 		}
 	})
@@ -544,7 +545,7 @@ func TestANodeThatIsOutAcknowledgesNothing_extended(t *testing.T) {
 
 // TestTheOldSideIsLostInAPlannedSwitch_extended has the catalogue call the side that survives the active one.
 func TestTheOldSideIsLostInAPlannedSwitch_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		s := newTwoSites(t, driver, nil)
 		s.takeBack(s.west[0], eastZones)
 		s.eventually("a vote has moved", func() bool { return strings.ContainsAny(s.placeOf(s.west[0], "notes"), "XYZ") })
@@ -558,14 +559,14 @@ func TestTheOldSideIsLostInAPlannedSwitch_extended(t *testing.T) {
 }
 
 func TestALeaderLeavesTheThirdSiteDespiteProbation_extended(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+	onBothEngines(t, func(t *testing.T, driver engine.Driver) {
 		r := newRig(t, driver)
 		r.inZones("ewt", nil)
 		nodes, ctx := r.form(3), r.ctx(time.Hour)
 		third := nodes[2]
 		r.create(third, "notes", 3)
 		leader := func() string { return r.healthOf(third).Groups[0].Leader }
-		r.expectError(third.SetLeaderZones(ctx, []string{"e", "q"}), ErrInvalid, `no node is in zone "q"`)
+		r.expectError(third.SetLeaderZones(ctx, []string{"e", "q"}), engine.ErrInvalid, `no node is in zone "q"`)
 		r.must(third.SetLeaderZones(ctx, []string{"w", "e"}))
 		r.eventually("the default counts", func() bool { return leader() == "n2" })
 		r.must(third.PlaceLeader(ctx, "notes", service.LeaderPlace{Zone: "e,w"}))
@@ -608,7 +609,7 @@ func TestSitesNeedTheirFeatureLevel(t *testing.T) {
 			err, first.SetStandby(ctx, []string{"c"}, false), first.SetLeaderZones(ctx, []string{"a"}),
 			first.PlaceLeader(ctx, "system", service.LeaderPlace{Zone: "a,b"}),
 		} {
-			r.expectError(err, ErrUnsupported, "needs level 6")
+			r.expectError(err, engine.ErrUnsupported, "needs level 6")
 		}
 	})
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -66,7 +68,7 @@ func handOver(ctx context.Context, r *rig, followers []*rigNode) {
 	var err error
 	r.eventually("another leader", func() bool {
 		err = followers[0].Transfer(ctx, "notes", followers[1].name)
-		return !errors.Is(err, ErrNotCaughtUp)
+		return !errors.Is(err, engine.ErrNotCaughtUp)
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -79,14 +81,14 @@ func TestReadMovesToNewLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _, followers, asked, ended := formBlocking(t)
 		type reply struct {
-			a   Answer
+			a   service.Answer
 			err error
 		}
 		answered := make(chan reply, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go func() {
-			a, err := followers[0].Query(ctx, "notes", ReadQuery{})
+			a, err := followers[0].Query(ctx, "notes", service.ReadQuery{})
 			answered <- reply{a, err}
 		}()
 		<-asked
@@ -104,9 +106,9 @@ func TestOpenSessionMovesToNewLeader(t *testing.T) {
 		r, leader, followers, asked, _ := formBlocking(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		go func() { _, _ = leader.Propose(ctx, "notes", Command{Data: []byte("y")}) }()
+		go func() { _, _ = leader.Propose(ctx, "notes", service.Command{Data: []byte("y")}) }()
 		<-asked // the old leader's machine is blocked now
-		last := func() Position {
+		last := func() engine.Position {
 			s, err := leader.LocalStatus("notes")
 			if err != nil {
 				t.Fatal(err)
@@ -115,7 +117,9 @@ func TestOpenSessionMovesToNewLeader(t *testing.T) {
 		}
 		before := last()
 		opened := make(chan error, 1)
-		go func() { opened <- followers[0].OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
+		go func() {
+			opened <- followers[0].OpenSession(ctx, "notes", service.SessionID{1}, service.SessionOptions{})
+		}()
 		r.eventually("the leader has the session in its log", func() bool { return last() > before })
 		handOver(ctx, r, followers)
 		if err := <-opened; err != nil {

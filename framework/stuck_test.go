@@ -14,6 +14,7 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
@@ -40,7 +41,7 @@ func (l *stuckLines) count(parts ...string) (n int) {
 // TestStuckFollowerIsReported_extended: a follower answers, but its disk takes nothing. The other follower
 // raises no alarm.
 func TestStuckFollowerIsReported_extended(t *testing.T) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -55,7 +56,7 @@ func TestStuckFollowerIsReported_extended(t *testing.T) {
 				}
 				nodes := r.form(3)
 				r.create(nodes[0], "notes", 3)
-				status := func(n *rigNode) GroupStatus {
+				status := func(n *rigNode) service.GroupStatus {
 					s, _ := n.GroupStatus(r.ctx(5*time.Second), "notes")
 					return s
 				}

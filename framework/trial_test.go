@@ -15,6 +15,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -69,7 +70,7 @@ func withTwoNotes(t *testing.T, test func(t *testing.T, r *rig, n *rigNode)) {
 			}
 		}
 		nodes := r.form(4)
-		_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3})
+		_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3})
 		r.must(err)
 		r.propose(nodes[0], "notes", "a")
 		r.propose(nodes[0], "notes", "b")
@@ -92,7 +93,7 @@ func TestUnsafeUpgradeIsRefused(t *testing.T) {
 			"late":    "at the switch, on the state of that moment: an invariant is broken: 2 notes",
 		} {
 			_, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{})
-			if err == nil || HappenedOf(err) != No || !strings.Contains(err.Error(), want) {
+			if err == nil || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", version, err)
 			}
 		}

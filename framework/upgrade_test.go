@@ -63,7 +63,7 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 		o := &offers{}
 		r.tune = o.tune
 		nodes := r.form(4)
-		spec := GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3}
+		spec := service.GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3}
 		info, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec)
 		if err != nil {
 			t.Fatal(err)
@@ -82,14 +82,14 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 		}
 		o.lack(followers[0].name, "plugin:notes@2")
 		_, err = others[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
-		if !errors.Is(err, ErrInvalid) || HappenedOf(err) != No || !strings.Contains(err.Error(), followers[0].name) || !strings.Contains(err.Error(), "there is no machine plugin:notes@2") {
+		if !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), followers[0].name) || !strings.Contains(err.Error(), "there is no machine plugin:notes@2") {
 			t.Errorf("one replica lacks it: %v", err)
 		}
 		away := followers[1]
 		r.stop(away.name)
 		o.lack("", "")
 		rep, err := others[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
-		if err != nil || rep.Version != "2" || rep.Number != 1 || !slices.Equal(rep.Untried, []NodeID{away.id}) {
+		if err != nil || rep.Version != "2" || rep.Number != 1 || !slices.Equal(rep.Untried, []engine.NodeID{away.id}) {
 			t.Fatalf("%+v, %v", rep, err)
 		}
 		if again, err := nodes[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil || again.Version != "2" || again.Number != 0 {
@@ -104,7 +104,7 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 		if got, err := back.Ensure(r.ctx(20*time.Second), spec); err != nil || got.Machine != "plugin:notes@2" || got.FirstMachine != "plugin:notes" || got.ID != info.ID {
 			t.Errorf("a configuration with the old version: %+v, %v", got, err)
 		}
-		if err := others[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: others[0].name}); err != nil {
+		if err := others[0].ChangeMembership(r.ctx(20*time.Second), "notes", service.ChangeRequest{Op: engine.AddLearner, Node: others[0].name}); err != nil {
 			t.Fatal(err)
 		}
 		runs(others[0], "2", "running")

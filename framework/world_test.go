@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 )
 
 // sharedWorld is an engine without a network, for tests of the layers above engines. All
@@ -20,35 +20,35 @@ import (
 // as the log. Entries are committed only while a majority of the voters runs.
 type sharedWorld struct {
 	mu   sync.Mutex
-	logs map[UUID]*sharedLog
+	logs map[engine.UUID]*sharedLog
 }
 
-func newSharedWorld() *sharedWorld { return &sharedWorld{logs: map[UUID]*sharedLog{}} }
+func newSharedWorld() *sharedWorld { return &sharedWorld{logs: map[engine.UUID]*sharedLog{}} }
 
 // sharedLog is guarded by sharedWorld.mu.
 type sharedLog struct {
 	incarnation uint32
-	term        Term
-	leader      NodeID
-	membership  Membership
-	entries     []Entry
-	last        Position
-	running     map[NodeID]*sharedReplica
+	term        engine.Term
+	leader      engine.NodeID
+	membership  engine.Membership
+	entries     []engine.Entry
+	last        engine.Position
+	running     map[engine.NodeID]*sharedReplica
 }
 
 type sharedReplica struct {
 	w       *sharedWorld
 	log     *sharedLog
-	c       EngineConfig
-	heard   Position
+	c       engine.Config
+	heard   engine.Position
 	changed chan struct{}
 	closed  bool
 }
 
 const recoveredFile = "recovered.json"
 
-func (w *sharedWorld) driver() EngineDriver {
-	return EngineDriver{
+func (w *sharedWorld) driver() engine.Driver {
+	return engine.Driver{
 		New: w.open,
 		Check: func(_ string, options map[string]string) error {
 			if _, bad := options["bad"]; bad {
@@ -61,23 +61,23 @@ func (w *sharedWorld) driver() EngineDriver {
 }
 
 // recover stores the new membership for the next start.
-func (w *sharedWorld) recover(_ context.Context, c EngineConfig, members []Member) (RecoverReport, error) {
+func (w *sharedWorld) recover(_ context.Context, c engine.Config, members []engine.Member) (engine.RecoverReport, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l := w.logs[c.Group.ID]
 	b, _ := json.Marshal(members)
 	if err := os.WriteFile(filepath.Join(c.Dir, recoveredFile), b, 0o600); err != nil {
-		return RecoverReport{}, err
+		return engine.RecoverReport{}, err
 	}
-	return RecoverReport{Term: l.term, Last: l.last, Old: l.membership.Members, New: members}, nil
+	return engine.RecoverReport{Term: l.term, Last: l.last, Old: l.membership.Members, New: members}, nil
 }
 
-func (w *sharedWorld) open(_ context.Context, c EngineConfig) (Engine, error) {
+func (w *sharedWorld) open(_ context.Context, c engine.Config) (engine.Engine, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l := w.logs[c.Group.ID]
 	if l == nil {
-		l = &sharedLog{running: map[NodeID]*sharedReplica{}}
+		l = &sharedLog{running: map[engine.NodeID]*sharedReplica{}}
 		w.logs[c.Group.ID] = l
 	}
 	if c.Dir != "" {
@@ -94,7 +94,7 @@ func (w *sharedWorld) open(_ context.Context, c EngineConfig) (Engine, error) {
 		}
 	}
 	if len(l.membership.Members) == 0 && len(c.Bootstrap) > 0 {
-		l.membership = Membership{ID: 1, Members: c.Bootstrap, Committed: true}
+		l.membership = engine.Membership{ID: 1, Members: c.Bootstrap, Committed: true}
 	}
 	if l.running[c.Self] != nil {
 		return nil, errors.New("this replica runs already")
@@ -105,15 +105,15 @@ func (w *sharedWorld) open(_ context.Context, c EngineConfig) (Engine, error) {
 	return r, nil
 }
 
-func (l *sharedLog) live(id NodeID) bool {
+func (l *sharedLog) live(id engine.NodeID) bool {
 	r := l.running[id]
 	m, member := l.membership.Find(id)
-	return r != nil && member && m.Suffrage == Voter && r.c.Group.Incarnation == l.incarnation
+	return r != nil && member && m.Suffrage == engine.Voter && r.c.Group.Incarnation == l.incarnation
 }
 
 // settle elects a leader if necessary, and passes committed entries to the replicas' hosts.
 func (l *sharedLog) settle() {
-	live := []NodeID{}
+	live := []engine.NodeID{}
 	for _, m := range l.membership.Members {
 		if l.live(m.ID) {
 			live = append(live, m.ID)
@@ -130,7 +130,7 @@ func (l *sharedLog) settle() {
 	}
 	for _, r := range l.running {
 		if r.hears() && r.heard < l.last {
-			var news []Entry
+			var news []engine.Entry
 			for _, e := range l.entries {
 				if e.Position > r.heard {
 					news = append(news, e)
@@ -150,17 +150,17 @@ func (r *sharedReplica) hears() bool {
 }
 
 func (r *sharedReplica) notLeader() error {
-	e := *ErrNotLeader
+	e := *engine.ErrNotLeader
 	if r.hears() {
 		e.Leader = r.log.leader
 	}
 	return &e
 }
 
-func (r *sharedReplica) Propose(batch []Proposal) {
+func (r *sharedReplica) Propose(batch []engine.Proposal) {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	outcomes := make([]Outcome, len(batch))
+	outcomes := make([]engine.Outcome, len(batch))
 	for i, p := range batch {
 		outcomes[i].Ref = p.Ref
 		if r.closed || r.log.leader != r.c.Self {
@@ -169,13 +169,13 @@ func (r *sharedReplica) Propose(batch []Proposal) {
 		}
 		r.log.last++
 		outcomes[i].Position = r.log.last
-		r.log.entries = append(r.log.entries, Entry{Position: r.log.last, Term: r.log.term, Kind: p.Kind, Data: p.Data})
+		r.log.entries = append(r.log.entries, engine.Entry{Position: r.log.last, Term: r.log.term, Kind: p.Kind, Data: p.Data})
 	}
 	r.c.Host.Resolve(outcomes)
 	r.log.settle()
 }
 
-func (r *sharedReplica) ReadIndex(context.Context) (Position, error) {
+func (r *sharedReplica) ReadIndex(context.Context) (engine.Position, error) {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	if r.log.leader != r.c.Self {
@@ -184,7 +184,7 @@ func (r *sharedReplica) ReadIndex(context.Context) (Position, error) {
 	return r.log.last, nil
 }
 
-func (r *sharedReplica) Entries(from Position, _ int) (out []Entry, through Position, err error) {
+func (r *sharedReplica) Entries(from engine.Position, _ int) (out []engine.Entry, through engine.Position, err error) {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	for _, e := range r.log.entries {
@@ -195,16 +195,16 @@ func (r *sharedReplica) Entries(from Position, _ int) (out []Entry, through Posi
 	return out, r.heard, nil
 }
 
-func (r *sharedReplica) Snapshot(_ context.Context, _ Position, payload io.WriterTo) error {
+func (r *sharedReplica) Snapshot(_ context.Context, _ engine.Position, payload io.WriterTo) error {
 	_, err := payload.WriteTo(io.Discard) // the log keeps all entries anyway
 	return err
 }
 
-func (r *sharedReplica) OpenSnapshot() (Position, io.ReadCloser, error) {
-	return 0, nil, ErrNoSnapshot
+func (r *sharedReplica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
+	return 0, nil, engine.ErrNoSnapshot
 }
 
-func (r *sharedReplica) Change(_ context.Context, c Change, basedOn uint64) error {
+func (r *sharedReplica) Change(_ context.Context, c engine.Change, basedOn uint64) error {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	l := r.log
@@ -212,22 +212,22 @@ func (r *sharedReplica) Change(_ context.Context, c Change, basedOn uint64) erro
 		return r.notLeader()
 	}
 	if basedOn != 0 && basedOn != l.membership.ID {
-		return ErrMembershipChanged
+		return engine.ErrMembershipChanged
 	}
-	members := slices.DeleteFunc(slices.Clone(l.membership.Members), func(m Member) bool { return m.ID == c.Node })
+	members := slices.DeleteFunc(slices.Clone(l.membership.Members), func(m engine.Member) bool { return m.ID == c.Node })
 	switch c.Op {
-	case AddLearner, Demote:
-		members = append(members, Member{ID: c.Node, Suffrage: Learner})
-	case Promote:
-		members = append(members, Member{ID: c.Node, Suffrage: Voter})
+	case engine.AddLearner, engine.Demote:
+		members = append(members, engine.Member{ID: c.Node, Suffrage: engine.Learner})
+	case engine.Promote:
+		members = append(members, engine.Member{ID: c.Node, Suffrage: engine.Voter})
 	}
-	l.membership = Membership{ID: l.membership.ID + 1, Members: members, Committed: true}
+	l.membership = engine.Membership{ID: l.membership.ID + 1, Members: members, Committed: true}
 	l.last++
 	l.settle()
 	return nil
 }
 
-func (r *sharedReplica) Transfer(_ context.Context, to NodeID) error {
+func (r *sharedReplica) Transfer(_ context.Context, to engine.NodeID) error {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	l := r.log
@@ -243,26 +243,26 @@ func (r *sharedReplica) Transfer(_ context.Context, to NodeID) error {
 			return nil
 		}
 	}
-	return ErrNotCaughtUp
+	return engine.ErrNotCaughtUp
 }
 
-func (r *sharedReplica) Status() EngineStatus {
+func (r *sharedReplica) Status() engine.Status {
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	l := r.log
-	s := EngineStatus{Role: RoleFollower, Last: r.heard, Commit: r.heard, First: 1}
+	s := engine.Status{Role: engine.RoleFollower, Last: r.heard, Commit: r.heard, First: 1}
 	if !r.hears() {
 		return s
 	}
 	s.Term, s.Leader, s.Membership, s.LeaderContact = l.term, l.leader, l.membership, time.Now()
-	if m, _ := l.membership.Find(r.c.Self); m.Suffrage == Learner {
-		s.Role = RoleLearner
+	if m, _ := l.membership.Find(r.c.Self); m.Suffrage == engine.Learner {
+		s.Role = engine.RoleLearner
 	}
 	if l.leader == r.c.Self {
-		s.Role = RoleLeader
+		s.Role = engine.RoleLeader
 		for id, other := range l.running {
 			if id != r.c.Self && other.hears() {
-				s.Peers = append(s.Peers, PeerProgress{Node: id, Match: other.heard, Contact: time.Now()})
+				s.Peers = append(s.Peers, engine.PeerProgress{Node: id, Match: other.heard, Contact: time.Now()})
 			}
 		}
 	}
@@ -275,7 +275,7 @@ func (r *sharedReplica) Changed() <-chan struct{} {
 	return r.changed
 }
 
-func (r *sharedReplica) Features() Features { return Features{} }
+func (r *sharedReplica) Features() engine.Features { return engine.Features{} }
 
 func (r *sharedReplica) Close(context.Context) error {
 	r.w.mu.Lock()

@@ -1,5 +1,5 @@
 // The service between the nodes of a cluster: forwarded proposals and reads,
-// status, the catalogue, backups. It runs over framework.Streams (plane peer),
+// status, the catalogue, backups. It runs over engine.Streams (plane peer),
 // so both ends know each other and share a cluster before the first byte.
 //
 // Clients never speak it; theirs is client/clientpb.
@@ -692,7 +692,7 @@ func (*Empty) Descriptor() ([]byte, []int) {
 	return file_internal_node_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
-// Error is framework.Error; it travels as a detail of the gRPC status, and in
+// Error is engine.Error; it travels as a detail of the gRPC status, and in
 // Outcome.
 type Error struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2554,7 +2554,7 @@ func (x *StatusRequest) GetLeaderApplied() []uint64 {
 
 type StatusReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// JSON of framework.NodeInfo.
+	// JSON of service.NodeInfo.
 	Node          []byte     `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Replicas      []*Replica `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2783,7 +2783,7 @@ func (x *CatalogueReply) GetState() []byte {
 type MemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// framework.ChangeOp; 0 is a transfer of leadership.
+	// engine.ChangeOp; 0 is a transfer of leadership.
 	Op            uint32 `protobuf:"varint,2,opt,name=op,proto3" json:"op,omitempty"`
 	Node          string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	BasedOn       uint64 `protobuf:"varint,4,opt,name=based_on,json=basedOn,proto3" json:"based_on,omitempty"`
@@ -2860,7 +2860,7 @@ func (x *MemberRequest) GetForce() bool {
 type MachineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// As in framework.GroupSpec.
+	// As in service.GroupSpec.
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// The command that a machine on trial is to execute too where the group's is
 	// halted at it; 0 none.
@@ -3793,7 +3793,7 @@ type Chunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Data  []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	// JSON of framework.SnapshotReport.
+	// JSON of service.SnapshotReport.
 	Report []byte `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	// In the first chunk of Restore: refuse if the group has executed a command.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
@@ -3885,7 +3885,7 @@ func (x *Chunk) GetAcceptLoss() bool {
 	return false
 }
 
-// ReportReply is JSON of framework.SnapshotReport or framework.UpgradeReport.
+// ReportReply is JSON of service.SnapshotReport or service.UpgradeReport.
 type ReportReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        []byte                 `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`

@@ -1,5 +1,5 @@
 // The service between the nodes of a cluster: forwarded proposals and reads,
-// status, the catalogue, backups. It runs over framework.Streams (plane peer),
+// status, the catalogue, backups. It runs over engine.Streams (plane peer),
 // so both ends know each other and share a cluster before the first byte.
 //
 // Clients never speak it; theirs is client/clientpb.
