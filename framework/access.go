@@ -32,6 +32,9 @@ func (n *Node) KnowsAccessRules() bool { return !n.views.InDoubt() && n.views.Ge
 // HasCatalogue reports whether the node has any state of the catalogue, however old.
 func (n *Node) HasCatalogue() bool { return n.views.Get().Formed() }
 
+// clockPoll is how often SetAccess asks for the cluster's time while the node does not know it.
+const clockPoll = 50 * time.Millisecond
+
 // SetAccess implements service.Access.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
 	isNew := len(g.Token) > 0 || g.Certificate != ""
@@ -44,8 +47,16 @@ func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
 	if err := g.Validate(); err != nil {
 		return err
 	}
+	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
 	// Not the system group's time, which stays ahead once a leader's clock was. An existing grant keeps its own.
-	g.Since = time.Now().UnixNano()
+	now, isKnown := n.Now()
+	for ; !isKnown; now, isKnown = n.Now() {
+		if !notify.Sleep(ctx, clockPoll) {
+			return engine.ErrNoQuorum.Because("this node has not yet compared its clock with the others': nothing was changed; retry")
+		}
+	}
+	g.Since = now.UnixNano()
 	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, func(s *catalogue.State) error {
 		if g.Owner == "" {
 			return nil

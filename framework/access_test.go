@@ -107,3 +107,20 @@ func TestRestartedNodeKnowsThatItsAccessRulesMayBeOld(t *testing.T) {
 		}
 	})
 }
+
+// A token that begins in the past could read values that were deleted before it was made.
+func TestTokenBeginsAtTheClustersTime(t *testing.T) {
+	withRollRig(t, func(t *testing.T, r *rollRig) {
+		r.atLevel(level.Max, r.nodes...)
+		ann := service.Grant{Name: "ann", Certificate: "client/ann", Rules: []service.AccessRule{{Right: service.MayRead, Groups: "notes"}}}
+		r.ahead["n1"].Store(int64(year))
+		r.ahead["n2"].Store(int64(year))
+		r.stop("n3")
+		r.nodes[2] = r.start("n3")
+		r.eventually("the token is added", func() bool { return r.nodes[2].SetAccess(r.ctx(15*time.Second), ann) == nil })
+		list, _ := r.nodes[2].AccessRules()
+		if since := time.Unix(0, list[0].Since); (time.Until(since) - year).Abs() > time.Hour {
+			t.Errorf("the token begins at %v, and the majority's clocks show %v", since, time.Now().Add(year))
+		}
+	})
+}
