@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 func results(out []Outcome) string {
@@ -56,7 +57,7 @@ func TestWriteDuringRestore(t *testing.T) {
 // TestBackupDuringVerify: a backup that is taken during Verify has the temporary groups in its
 // catalogue, but a restore must not create them.
 func TestBackupDuringVerify(t *testing.T) {
-	scratch := scratchPrefix + "abcdefgh"
+	scratch := catalogue.ScratchPrefix + "abcdefgh"
 	old, c := newCluster("orders", scratch), newCluster()
 	var buf bytes.Buffer
 	mustSave(t, old, &buf, SaveOptions{})

@@ -11,14 +11,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-// scratchPrefix begins the names of the temporary groups that Verify creates.
-const scratchPrefix = "backup-verify-"
-
-// IsScratch reports whether a group is one of those.
-func IsScratch(group string) bool { return strings.HasPrefix(group, scratchPrefix) }
+// IsScratch reports whether a group is one of the temporary ones that Verify creates.
+func IsScratch(group string) bool { return strings.HasPrefix(group, catalogue.ScratchPrefix) }
 
 // destroyWithin limits how long Verify tries to destroy a temporary group.
 const destroyWithin = 30 * time.Second
@@ -56,7 +54,7 @@ func (r *restorer) verify(ctx context.Context, g service.GroupInfo, archive *os.
 // state.
 func (r *restorer) try(ctx context.Context, g service.GroupInfo, archive *os.File) (sum string, err error) {
 	scratch := g.GroupSpec
-	scratch.Name, scratch.Replicas = scratchPrefix+strings.ToLower(rand.Text()[:8]), 1
+	scratch.Name, scratch.Replicas = catalogue.ScratchPrefix+strings.ToLower(rand.Text()[:8]), 1
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), destroyWithin)
 		defer cancel()

@@ -11,6 +11,10 @@ import (
 
 const usedNamesMax = 1024
 
+// ScratchPrefix begins the names of the temporary groups of 'backup verify'. They are random, and no client uses such a
+// group, so they do not count as used.
+const ScratchPrefix = "backup-verify-"
+
 // usedNames has the names under which groups have given out command numbers that no group counts on from. Clients may
 // still hold those as fencing tokens. A value is never modified in place.
 type usedNames struct {
@@ -24,7 +28,7 @@ func (u usedNames) has(name string) bool { return u.All || slices.Contains(u.Nam
 
 func (u usedNames) with(name string) usedNames {
 	switch {
-	case u.has(name):
+	case u.has(name), strings.HasPrefix(name, ScratchPrefix):
 		return u
 	case len(u.Names) >= usedNamesMax:
 		return usedNames{All: true}

@@ -27,6 +27,16 @@ func TestNameOfADestroyedGroupIsRemembered(t *testing.T) {
 	}
 }
 
+func TestVerifyingBackupsUsesNoNames(t *testing.T) {
+	var u usedNames
+	for i := range 2 * usedNamesMax {
+		u = u.with(fmt.Sprint(ScratchPrefix, i))
+	}
+	if u.has("new") {
+		t.Error("a name that no group has had counts as used")
+	}
+}
+
 func TestNoUsedNameIsForgotten(t *testing.T) {
 	var u usedNames
 	for i := range 2 * usedNamesMax {
