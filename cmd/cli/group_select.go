@@ -19,7 +19,7 @@ import (
 
 const groupSelectLong = `Run one statement that only reads on the leader of a group whose state machine keeps its state in
 SQLite. It holds up no command, and ends with Ctrl-C, at --timeout, or after a minute. This needs
-the same right as a backup. For longer work, 'diarchy backup sqlite' makes a file.
+read access to the whole group. For longer work, 'diarchy backup sqlite' makes a file.
 
 The result has every command that was acknowledged before. With --consistency leader, no quorum
 confirms that, so it also works in a halted group. If the rows do not fit into one response, the

@@ -24,7 +24,7 @@ Long collections and texts are cut. Standard error says where, how old the state
 calls wait. Timers have dates in place of nanoseconds.
 
 All who look share one capture of the state. The longer that takes, the more seldom it is
-renewed. This needs the same right as a backup.`
+renewed. This needs read access to the whole group.`
 
 func groupStateCommand() *cobra.Command {
 	var from int64

@@ -71,12 +71,7 @@ func (loop *leaderLoop) checkHalted() error {
 // let every replica try the other state machine ([Trial]). Errors: ErrNotLeader, ErrConflict
 // and ErrMachineDown (nothing changed), ErrMaybe.
 func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
-	return g.ResolveDropping(ctx, r, nil)
-}
-
-// ResolveDropping is Resolve with service.UpgradeOptions.DropFields.
-func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, fields []string) error {
-	return Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.Resolve(ctx, g, r)
+	return Trial{Machine: r.Upgrade}.Resolve(ctx, g, r)
 }
 
 // Resolve is [Group.Resolve] with the options of the trial of r.Upgrade.

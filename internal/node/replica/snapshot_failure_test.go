@@ -362,7 +362,8 @@ func TestFieldsToDropAreInADecision(t *testing.T) {
 			r.cfg.Machines = func(name string) (fsm.Factory, error) { return new(spoiling).factory(name), nil }
 		})
 		v.engine.FailSnapshots(errors.New("no snapshot after the decision"))
-		v.must(v.g.ResolveDropping(t.Context(), service.Resolution{At: 3, Upgrade: "picky"}, []string{"sales"}))
+		trial := Trial{Machine: "picky", UpgradeOptions: service.UpgradeOptions{DropFields: []string{"sales"}}}
+		v.must(trial.Resolve(t.Context(), v.g, service.Resolution{At: 3, Upgrade: "picky"}))
 		v.close()
 		v.open()
 		time.Sleep(time.Minute)

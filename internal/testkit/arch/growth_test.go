@@ -22,7 +22,7 @@ var larger = map[string]int{
 	"framework.Node":                        122,
 	"internal/node/catalogue.State":         102,
 	"framework/internal/datadir.Dir":        68,
-	"internal/node/replica.Group":           145,
+	"internal/node/replica.Group":           144,
 	"internal/node/replica.applier":         131,
 	"internal/node/replica.shared":          65,
 	"raftengine.replica":                    83,
