@@ -58,19 +58,21 @@ class FilesTest(unittest.TestCase):
             (OTHER_CA.strip() + CA, OTHER_CA + CA),
             (f"\ufeff{OTHER_CA}\ufeff{CA}", OTHER_CA + CA),
             (re.sub("(?m)^-", " -", OTHER_CA) + CA, CA),
+            (" " + CA, CA),
+            (CA.replace("\n", "\n  "), CA),
             (KEY + CERT, CERT),
         ):
             self.assertEqual(read_pem(self.save("joined", text), "certificate").decode(), expected)
 
     def test_errors_name_the_file(self):
         for part, content, cause in (
-            ("ca", "", "is not a complete PEM file"),
-            ("ca", CA[:200], "is not a complete PEM file"),
+            ("ca", "", "has no complete certificate in PEM"),
+            ("ca", CA[:200], "has no complete certificate in PEM"),
             ("ca", CA.encode("utf-16-le"), "is not .* save it as UTF-8"),
             ("ca", without_second_line(CA), "contains a damaged certificate"),
             ("cert", without_second_line(CERT), "contains a damaged certificate"),
-            ("cert", KEY, "should hold a certificate"),
-            ("key", CERT, "should hold a private key"),
+            ("cert", KEY, "has no complete certificate in PEM"),
+            ("key", CERT, "has no complete private key in PEM"),
             ("key", without_second_line(KEY), "is damaged"),
             ("key", OTHER_KEY, ".* does not belong to the certificate"),
             ("key", OTHER_KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "holds an encrypted key"),
@@ -79,8 +81,12 @@ class FilesTest(unittest.TestCase):
                 diarchy.Client("a:1", tls=self.tls(**{part: content}))
 
     def test_a_token_file_without_a_usable_token(self):
-        for content, cause in ((f"\nShop\n{TOKEN}", "2 is not a token"), (TOKEN.encode("utf-32"), "1 has .* save it as UTF-8")):
-            self.assertRaisesRegex(ValueError, f"secret: line {cause}", read_token, self.save("secret", content))
+        for content, cause in (
+            (f"\nShop\n{TOKEN}", ": line 2 is not a token"),
+            (f"“{TOKEN}”", ": line 1 has a character that no token has"),
+            (TOKEN.encode("utf-32"), " is not text .* save it as UTF-8"),
+        ):
+            self.assertRaisesRegex(ValueError, f"secret{cause}", read_token, self.save("secret", content))
         variables = {"DIARCHY_TOKEN_FILE": str(self.save("secret", "# later\n"))}
         with mock.patch.dict(os.environ, variables, clear=True), self.assertLogs("diarchy") as logs:
             diarchy.Client.from_env()

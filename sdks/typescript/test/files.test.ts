@@ -33,7 +33,7 @@ function open(contents: { ca?: Content; cert?: Content; key?: Content }, passphr
   return new Client("a:1", { tls: { ...files, passphrase } });
 }
 
-test("the runtime gets the strict form of each file, and no path", (t) => {
+test("the runtime gets only the blocks of each file, and no path", (t) => {
   const create = t.mock.method(tls, "createSecureContext");
   syncBuiltinESMExports();
   for (const form of [
@@ -56,6 +56,8 @@ test("joined files", () => {
   assert.deepEqual(blocks(otherCa.trim() + ca), [otherCa, ca]);
   assert.deepEqual(blocks(`\ufeff${otherCa}\ufeff${ca}`), [otherCa, ca]);
   assert.deepEqual(blocks(otherCa.replace(/^-/gm, " -") + ca), [ca]);
+  assert.deepEqual(blocks(" " + ca), [ca]);
+  assert.deepEqual(blocks(ca.replaceAll("\n", "\n  ")), [ca]);
   assert.deepEqual(blocks(key + cert), [cert]);
 });
 
@@ -70,13 +72,13 @@ test("an encrypted key needs its passphrase", () => {
 test("errors name the file", () => {
   const withoutSecondLine = (text: string) => text.replace(/\n.*/, "");
   for (const [part, content, cause] of [
-    ["ca", "", "is not a complete PEM file"],
-    ["ca", ca.slice(0, 200), "is not a complete PEM file"],
-    ["ca", Buffer.from(ca, "utf16le"), "is not a complete PEM file; expected a certificate. It has NUL bytes"],
+    ["ca", "", "has no complete certificate in PEM"],
+    ["ca", ca.slice(0, 200), "has no complete certificate in PEM"],
+    ["ca", Buffer.from(ca, "utf16le"), "is not text in UTF-8"],
     ["ca", otherCa + withoutSecondLine(ca), "contains a damaged certificate"],
     ["cert", withoutSecondLine(cert), "contains a damaged certificate"],
-    ["cert", key, "should hold a certificate"],
-    ["key", cert, "should hold a private key"],
+    ["cert", key, "has no complete certificate in PEM"],
+    ["key", cert, "has no complete private key in PEM"],
     ["key", withoutSecondLine(key), "contains a damaged key"],
     ["key", sample("other-key"), "does not belong to the certificate"],
   ] as const) {
@@ -88,7 +90,8 @@ test("errors name the file", () => {
 
 test("a token file without a usable token", (t) => {
   assert.throws(() => readToken(save("secret", `\nShop\n${token}`)), /secret: line 2 is not a token/);
-  assert.throws(() => readToken(save("secret", Buffer.from(token, "utf16le"))), /secret: line 1 has .* save it as UTF-8/);
+  assert.throws(() => readToken(save("secret", Buffer.from(token, "utf16le"))), /secret is not text .* save it as UTF-8/);
+  assert.throws(() => readToken(save("secret", `“${token}”`)), /secret: line 1 has a character that no token has/);
   const warn = t.mock.method(process, "emitWarning", () => {});
   readEnvironment({ DIARCHY_TOKEN_FILE: save("secret", "# later\n") }, {});
   assert.match(String(warn.mock.calls[0]?.arguments[0]), /secret has no token/);

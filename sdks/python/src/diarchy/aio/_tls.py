@@ -111,7 +111,7 @@ def _parse(files: _Files) -> Any:
 
 @contextmanager
 def _path_of(file: _File) -> Iterator[str | Path]:
-    """A path with the strict form, because the module ssl reads keys only from files. It avoids a copy on disk if it can."""
+    """A path with only the blocks, because the module ssl reads keys only from files. It avoids a copy on disk if it can."""
     if memory := _memory_file():
         with memory:
             memory.write(file.pem)
