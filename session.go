@@ -206,7 +206,8 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 	var short time.Duration // the pauses after ErrNoRoom and ErrTooManyKeys
 	began := time.Now()
 	deadline, _ := ctx.Deadline()
-	for backoff := pauseMin; ; backoff = min(2*backoff, pauseMax) {
+	backoff := notify.Backoff{Min: pauseMin, Max: pauseMax}
+	for {
 		err := call()
 		if err == nil {
 			return inDoubt, nil
@@ -215,7 +216,7 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if !executes {
 			e.Happened = engine.No
 		}
-		pause, worthwhile := pacing.Jitter(backoff), true
+		pause, worthwhile := pacing.Jitter(backoff.Next()), true
 		if e.RetryAfter > 0 {
 			pause, worthwhile = pacing.AfterRejection(e.RetryAfter, began, deadline)
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
@@ -170,7 +172,7 @@ func Changed(all []Change) string {
 	case few == len(all):
 		return "There are too few rounds to distinguish a change from noise."
 	}
-	return fmt.Sprintf("No change beyond noise in %s. A change of %s times would have been detected in most of them.", plural(len(all), "figure"), figure.Times(detectable(all)))
+	return fmt.Sprintf("No change beyond noise in %s. A change of %s times would have been detected in most of them.", english.Plural(len(all), "figure", ""), figure.Times(detectable(all)))
 }
 
 // detectable returns the size of a change that would have been detected in half of the

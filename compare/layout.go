@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
@@ -164,9 +166,9 @@ func (l *Layout) String() string {
 	for _, s := range l.Sites {
 		switch {
 		case s.Standby:
-			sites = append(sites, fmt.Sprintf("%s in the standby %s", plural(s.Nodes, "node"), s.Name))
+			sites = append(sites, fmt.Sprintf("%s in the standby %s", english.Plural(s.Nodes, "node", ""), s.Name))
 		case s.Nodes > 0:
-			sites = append(sites, fmt.Sprintf("%s in %s", plural(s.Nodes, "node"), s.Name))
+			sites = append(sites, fmt.Sprintf("%s in %s", english.Plural(s.Nodes, "node", ""), s.Name))
 		}
 	}
 	for _, r := range l.RoundTrips {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
@@ -73,7 +75,7 @@ func (r *run) placement(ctx context.Context, s *stage, leader string, clients []
 		}
 	}
 	if failed := total(round.Errors); failed > 0 {
-		r.problem("engine %s, %s: %s failed, which the latencies leave out", s.engine, at, plural(int(failed), "operation"))
+		r.problem("engine %s, %s: %s failed, which the latencies leave out", s.engine, at, english.Plural(int(failed), "operation", ""))
 	}
 	p := r.placementOf(s.engine, leader)
 	p.Rounds = append(p.Rounds, round)

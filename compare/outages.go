@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
@@ -96,7 +98,7 @@ func (f Fault) laterStalls() string {
 		return ""
 	}
 	return fmt.Sprintf(" In %d of %s, %s also stalled: for %s, from %s after the fault.",
-		rounds, plural(len(f.Rounds), "round"), f.Engine, figure.Seconds(longest.ToS-longest.FromS), figure.Seconds(longest.FromS))
+		rounds, english.Plural(len(f.Rounds), "round", ""), f.Engine, figure.Seconds(longest.ToS-longest.FromS), figure.Seconds(longest.FromS))
 }
 
 func (j judge) outages() []Finding {
@@ -123,11 +125,11 @@ func (j judge) outage(name string) Finding {
 		}
 		seconds, never := f.Outage()
 		if never > 0 {
-			dead = append(dead, fmt.Sprintf("%s acknowledged no write after the fault in %d of %s", f.Engine, never, plural(len(f.Rounds), "round")))
+			dead = append(dead, fmt.Sprintf("%s acknowledged no write after the fault in %d of %s", f.Engine, never, english.Plural(len(f.Rounds), "round", "")))
 			continue
 		}
 		if n := f.Outlasted(); n > 0 {
-			outlasted = append(outlasted, fmt.Sprintf("on %s in %d of %s", f.Engine, n, plural(len(f.Rounds), "round")))
+			outlasted = append(outlasted, fmt.Sprintf("on %s in %d of %s", f.Engine, n, english.Plural(len(f.Rounds), "round", "")))
 		}
 		entries = append(entries, entry{f.Engine, seconds})
 		kept = append(kept, fmt.Sprintf("%s %s", f.Engine, figure.Percent(slices.Min(f.Kept()))))

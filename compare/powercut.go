@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 	"github.com/diarchy/diarchy/storage/memfs"
@@ -47,7 +49,7 @@ const (
 func (r *Result) PowerCutMethod() []string {
 	return []string{
 		fmt.Sprintf("Each round starts %s in one process, on simulated disks whose syncs take %s. %d clients write for %s.",
-			plural(r.Work.voters(), "new node"), figure.Seconds(cutSync.Seconds()), cutClients, figure.Seconds(cutAfter.Seconds())),
+			english.Plural(r.Work.voters(), "new node", ""), figure.Seconds(cutSync.Seconds()), cutClients, figure.Seconds(cutAfter.Seconds())),
 		"Then the disks of all nodes fail at the same moment, under load, and lose all that was not synced. The nodes restart.",
 		"Every acknowledged write is checked: the restarted log must reach beyond its position. A sample is also read back, and checked for linearizability.",
 	}

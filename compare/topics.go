@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
@@ -60,22 +62,15 @@ func Checked(all []Where) (text string, bad bool) {
 func (v Verdict) broke() string {
 	var out []string
 	if v.Lost > 0 {
-		out = append(out, "lost "+plural(v.Lost, "acknowledged write"))
+		out = append(out, "lost "+english.Plural(v.Lost, "acknowledged write", ""))
 	}
 	if v.Doubled > 0 {
-		out = append(out, "executed "+plural(v.Doubled, "operation")+" twice")
+		out = append(out, "executed "+english.Plural(v.Doubled, "operation", "")+" twice")
 	}
 	if v.Linearizable == "no" {
 		out = append(out, "gave answers that are not linearizable")
 	}
 	return figure.List(out)
-}
-
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return figure.Whole(int64(n)) + " " + what + "s"
 }
 
 // shorten keeps a list short. The last element counts what was left out.

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 // A command's standard output and standard error escape what could control a terminal: see run.
@@ -26,11 +28,7 @@ func valueOutput(cmd *cobra.Command) io.Writer {
 
 func isTerminal(w io.Writer) bool {
 	f, ok := display.Raw(w).(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // secretsGiven returns what looks like a secret in a command line and in the environment.

@@ -81,7 +81,7 @@ func TestTransactionsAsPeopleSaveThem(t *testing.T) {
 		utf16 += latin1[i:i+1] + "\x00"
 	}
 	for _, c := range []struct{ in, want string }{
-		{latin1, "line 2 is not UTF-8"}, {utf16, "without a byte order mark"}, {"\xff\xfe" + utf16, "  1 (revision"},
+		{latin1, "line 2 is not UTF-8"}, {utf16, "in UTF-16 with a byte order mark"}, {"\xff\xfe" + utf16, "  1 (revision"},
 		{"\ufeff" + strings.Replace(latin1, "\xfc", "ü", 1), "  2 (revision"}, {"\ufeffthen add Müller 1\r\n", "  3 (revision"},
 	} {
 		if out, _ := kv(c.in, "txn"); !strings.Contains(out, c.want) {

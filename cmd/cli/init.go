@@ -9,14 +9,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/base/certs"
-	"github.com/spf13/cobra"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 const initLong = `Write the files of a new cluster with TLS, encrypted gossip and a token. Nothing is overwritten.
@@ -155,9 +156,9 @@ func (f *initFlags) sharedHosts() []string {
 func quoteHCL(values ...string) string {
 	var quoted []string
 	for _, v := range values {
-		quoted = append(quoted, strconv.Quote(v))
+		quoted = append(quoted, dev.Quote(v))
 	}
-	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strings.Join(quoted, ", "))
+	return strings.Join(quoted, ", ")
 }
 
 // inNewDirs creates private directories, and calls fill. After an error it removes those that it has created.

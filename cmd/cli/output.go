@@ -10,8 +10,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 func jsonOutput(cmd *cobra.Command) bool {
@@ -82,14 +84,10 @@ func age(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
+// bytesText formats a size, which is negative if it is unknown.
 func bytesText(n int64) string {
-	switch {
-	case n < 0:
+	if n < 0 {
 		return "-"
-	case n < 10<<10:
-		return fmt.Sprintf("%d B", n)
-	case n < 10<<20:
-		return fmt.Sprintf("%d KiB", n>>10)
 	}
-	return fmt.Sprintf("%d MiB", n>>20)
+	return bytesize.Format(n)
 }

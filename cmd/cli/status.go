@@ -11,11 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
+
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/spf13/cobra"
 )
 
 func statusCommand(stdio) *cobra.Command {
@@ -254,9 +256,7 @@ func someOf(names []string) string {
 	return strings.Join(names, ", ")
 }
 
+// countOf has no thousands separators, like the numbers in the tables.
 func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%d %s", n, english.PluralWord(n, noun, ""))
 }

@@ -2,9 +2,10 @@ package engine
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"net"
+
+	"github.com/google/uuid"
 )
 
 // Plane says what kind of traffic a connection between nodes carries.
@@ -27,9 +28,7 @@ const (
 // UUID is 16 random or hashed bytes; the zero value means none.
 type UUID [16]byte
 
-func (u UUID) String() string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
-}
+func (u UUID) String() string { return uuid.UUID(u).String() }
 
 // MarshalText returns the canonical form.
 func (u UUID) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
@@ -42,16 +41,11 @@ func (u *UUID) UnmarshalText(b []byte) (err error) {
 
 // ParseUUID parses the canonical 36-character form.
 func ParseUUID(s string) (UUID, error) {
-	var u UUID
-	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
-		return u, fmt.Errorf("not a UUID: %q", s)
+	u, err := uuid.Parse(s)
+	if err != nil || len(s) != 36 { // the catalogue refuses the library's other forms, also in a replay
+		return UUID{}, fmt.Errorf("not a UUID: %q", s)
 	}
-	b, err := hex.DecodeString(s[:8] + s[9:13] + s[14:18] + s[19:23] + s[24:])
-	if err != nil {
-		return u, fmt.Errorf("not a UUID: %q", s)
-	}
-	copy(u[:], b)
-	return u, nil
+	return UUID(u), nil
 }
 
 // GroupIdentity identifies a group. ID and Incarnation must be equal at both ends of a

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 const (
@@ -63,7 +64,7 @@ func checkMemory(ctx context.Context, v *verifier, list [][]byte) (string, error
 func checkGrowth(sizes []size, commands int) (string, error) {
 	first, middle, last := sizes[0], sizes[1], sizes[2]
 	grown, state := last.memory-first.memory, last.snapshot-first.snapshot
-	told := fmt.Sprintf("%s %s, %+d bytes a command", mebibytes(last.memory), last.kind, grown/int64(commands))
+	told := fmt.Sprintf("%s %s, %+d bytes a command", bytesize.Format(last.memory), last.kind, grown/int64(commands))
 	steady := middle.memory-first.memory > grown/4 && last.memory-middle.memory > grown/4
 	switch {
 	case grown < growthFloor || !steady:
@@ -72,12 +73,10 @@ func checkGrowth(sizes []size, commands int) (string, error) {
 		return told + "; whether this is the state is unknown without a snapshot", nil
 	case grown > statePrice*state:
 		return "", fmt.Errorf("during the last %d commands the process grew by %s, to %s, but its snapshot by only %d bytes: the machine keeps something that is not part of its state",
-			commands, mebibytes(grown), mebibytes(last.memory), state)
+			commands, bytesize.Format(grown), bytesize.Format(last.memory), state)
 	}
 	return told + ", and its state grows, too", nil
 }
-
-func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 func sizeOf(ctx context.Context, m fsm.Machine, pid int, memoryFile string) (size, error) {
 	s := size{kind: "resident", snapshot: -1}

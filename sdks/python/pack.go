@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/system/shebang"
 )
 
@@ -30,9 +31,9 @@ var projectName = regexp.MustCompile(`(?m)^\[project\].*\n(?:(?:[^\[\n].*)?\n)*?
 
 // Name returns the name in a project's pyproject.toml, or else that of its directory.
 func Name(dir string) string {
-	text, _ := os.ReadFile(filepath.Join(dir, "pyproject.toml"))
-	if m := projectName.FindSubmatch(bytes.TrimPrefix(text, []byte("\ufeff"))); m != nil {
-		return string(m[1])
+	text, _ := textfile.Read(filepath.Join(dir, "pyproject.toml"), 1<<20)
+	if m := projectName.FindStringSubmatch(text); m != nil {
+		return m[1]
 	}
 	return filepath.Base(dir)
 }

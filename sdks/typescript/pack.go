@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/system/shebang"
 )
 
@@ -22,8 +22,8 @@ var plainName = regexp.MustCompile(`^\w[\w.-]*$`)
 // Name returns the name in a project's package.json without its scope, or else that of its directory.
 func Name(dir string) string {
 	var project struct{ Name string }
-	text, _ := os.ReadFile(filepath.Join(dir, "package.json"))
-	if json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &project) == nil && plainName.MatchString(path.Base(project.Name)) {
+	text, _ := textfile.Read(filepath.Join(dir, "package.json"), 1<<20)
+	if json.Unmarshal([]byte(text), &project) == nil && plainName.MatchString(path.Base(project.Name)) {
 		return path.Base(project.Name)
 	}
 	return filepath.Base(dir)

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 )
 
 // totals are the results of a hunt, and of the earlier ones that it continues.
@@ -55,15 +57,7 @@ func loadTotals(path string) (*totals, error) {
 
 func (t *totals) save(path string) error {
 	text, _ := json.MarshalIndent(t, "", "  ") // numbers and strings
-	return replaceFile(path, text)
-}
-
-// replaceFile leaves the old text or the new one, whenever the process is killed.
-func replaceFile(path string, text []byte) error {
-	if err := os.WriteFile(path+".new", text, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return durable.WriteFile(path, text)
 }
 
 // add counts a run.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"gonum.org/v1/plot/vg"
 
 	"github.com/diarchy/diarchy/compare"
@@ -77,13 +78,10 @@ func (p *page) operation(id, title string, of func(compare.Explanation) *compare
 }
 
 func counted(n int, what string) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no " + what
-	case 1:
-		return "1 " + what
 	}
-	return figure.Whole(int64(n)) + " " + what + "s"
+	return english.Plural(n, what, "")
 }
 
 // tracedFailover is an engine's median failover.

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 	"github.com/diarchy/diarchy/internal/trace/diagram"
 )
 
@@ -23,11 +24,7 @@ func Write(dir string, r, baseline *compare.Result) error {
 	if err != nil {
 		return err
 	}
-	name := filepath.Join(dir, File)
-	if err := os.WriteFile(name+".part", text, 0o644); err != nil {
-		return err
-	}
-	if err := os.Rename(name+".part", name); err != nil { // atomic: a browser sees either the old or the new page
+	if err := durable.WriteFile(filepath.Join(dir, File), text); err != nil { // atomic: a browser sees either the old or the new page
 		return err
 	}
 	for _, s := range p.How {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/google/uuid"
+
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/service"
@@ -155,13 +157,8 @@ func (id *Identity) systemSpec(replicas int) service.GroupSpec {
 	return s.WithDefaults()
 }
 
-// NewUUID returns a random UUID (version 4).
-func NewUUID() engine.UUID {
-	var u engine.UUID
-	rand.Read(u[:]) // never fails
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
-	return u
-}
+// NewUUID returns a random UUID (version 4). It does not use the library's own source, which a program may have seeded.
+func NewUUID() engine.UUID { return engine.UUID(uuid.Must(uuid.NewRandomFromReader(rand.Reader))) }
 
 // ErrNotFormed is the error of a request that needs a cluster. It did not happen.
 var ErrNotFormed = engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")

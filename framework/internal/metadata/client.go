@@ -55,7 +55,8 @@ func (cc *Client) Propose(ctx context.Context, c catalogue.Command, into any) (s
 	ctx, cancel := router.WithDefaultTimeout(ctx, 2*cc.cfg.CallTimeout)
 	defer cancel()
 	var waits error
-	for pause := cc.cfg.Tick / 16; ; pause = min(2*pause, cc.cfg.Tick) {
+	backoff := notify.Backoff{Min: cc.cfg.Tick / 16, Max: cc.cfg.Tick}
+	for {
 		r, err := cc.try(ctx, c)
 		if err == nil {
 			return r, router.KeepUncertainty(waits, catalogue.ReadAnswer(r, into))
@@ -66,7 +67,7 @@ func (cc *Client) Propose(ctx context.Context, c catalogue.Command, into any) (s
 		if engine.HappenedOf(err) != engine.Maybe && !router.MayTryAnother(err, router.AnyState) {
 			return r, waits
 		}
-		if !notify.Sleep(ctx, pause) {
+		if !notify.Sleep(ctx, backoff.Next()) {
 			return r, waits
 		}
 	}

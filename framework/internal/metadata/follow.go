@@ -19,7 +19,7 @@ const viewWait = 20 * time.Second
 // system group hears from no leader, or does not exist. Otherwise that replica's machine
 // provides the newest catalogue.
 func (cc *Client) Follow(ctx context.Context) {
-	pause := cc.cfg.Tick / 4
+	backoff := notify.Backoff{Min: cc.cfg.Tick / 4, Max: 4 * cc.cfg.Tick}
 	for ctx.Err() == nil {
 		if cc.cfg.Replicas.SystemIsLive() && cc.cfg.Replicas.SystemIncarnation() > cc.cfg.Views.Get().Incarnation {
 			cc.Renew(ctx) // see view.Latest.OfferApplied
@@ -41,11 +41,10 @@ func (cc *Client) Follow(ctx context.Context) {
 			}
 		}
 		if heard {
-			pause = cc.cfg.Tick / 4
+			backoff.Reset()
 			continue
 		}
-		notify.Sleep(ctx, pause)
-		pause = min(2*pause, 4*cc.cfg.Tick)
+		notify.Sleep(ctx, backoff.Next())
 	}
 }
 

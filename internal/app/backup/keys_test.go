@@ -43,7 +43,7 @@ func TestSecretsForS3MayHaveAnyCharacter(t *testing.T) {
 		"a#b": "a#b", "a;b": "a;b", "#a": "#a", `a\`: `a\`, "`a`b": "`a`b", `"a`: `"a`, "a=b:c==": "a=b:c==", "%(a)s": "%(a)s",
 		"a # old": "a", "a\t; old": "a", `"a #b"`: "a #b", "'a' # old": "a",
 	} {
-		keys := keysIn("[prod] # ours\naws_secret_access_key = " + written + "\naws_access_key_id: id\n# aws_access_key_id = old\n" +
+		keys := keysIn("", "[prod] # ours\naws_secret_access_key = "+written+"\naws_access_key_id: id\n# aws_access_key_id = old\n"+
 			"aws_session_token = # none\n[default]\naws_secret_access_key = other\n")
 		if keys == nil {
 			t.Errorf("%s: no keys", written)

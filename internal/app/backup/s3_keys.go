@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
 
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/text/display"
@@ -70,13 +71,16 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 			return credentials.Value{}, &KeysError{s.from, err}
 		}
 		if s.keys == nil || text != s.text { // the profile may name a program that prints the keys
-			s.text, s.keys = text, cmp.Or(keysIn(text), credentials.NewFileAWSCredentials(s.from, ""))
+			s.text, s.keys = text, keysIn(s.from, text)
+		}
+		if s.keys == nil {
+			return credentials.Value{}, &KeysError{s.from, errKeysFormat()}
 		}
 	}
 	v, err := s.keys.GetWithContext(cc)
 	var unreadable *fs.PathError
 	if err != nil && !errors.As(err, &unreadable) && !errors.Is(err, errProcess) { // the error's text could contain a key
-		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
+		err = errKeysFormat()
 	}
 	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
 		err = errors.New("not set")
@@ -87,38 +91,41 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 	return v, nil
 }
 
-// keysIn returns the keys in the text of a credentials file, those of its credential_process, or nil.
+// keysIn returns the source of the keys that the text of a credentials file names, or nil.
 // The S3 library reads such files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
-func keysIn(text string) *credentials.Credentials {
-	profile := cmp.Or(os.Getenv("AWS_PROFILE"), "default")
-	values := sectionIn(text, profile)
-	if len(values) == 0 {
-		values = sectionIn(text, "profile "+profile) // as in ~/.aws/config
+func keysIn(path, text string) *credentials.Credentials {
+	// The parser has no option for backticks, which it takes for quotes. A text has no NULs.
+	file, err := ini.LoadSources(ini.LoadOptions{
+		InsensitiveKeys: true, SkipUnrecognizableLines: true, IgnoreContinuation: true, IgnoreInlineComment: true, PreserveSurroundedQuote: true,
+	}, []byte(strings.ReplaceAll(text, "`", "\x00")))
+	if err != nil {
+		return nil
 	}
-	id, secret, process := values["aws_access_key_id"], values["aws_secret_access_key"], values["credential_process"]
+	values := file.Section(profileName()).KeysHash()
+	if len(values) == 0 {
+		values = file.Section("profile " + profileName()).KeysHash() // as in ~/.aws/config
+	}
+	value := func(key string) string { return strings.ReplaceAll(valueIn(values[key]), "\x00", "`") }
+	id, secret, process := value("aws_access_key_id"), value("aws_secret_access_key"), value("credential_process")
 	switch {
 	case id != "" && secret != "":
-		return credentials.NewStaticV4(id, secret, values["aws_session_token"])
-	case process != "" && values["sso_role_name"] == "": // single sign-on comes first, and is left to the library
+		return credentials.NewStaticV4(id, secret, value("aws_session_token"))
+	case value("sso_role_name") != "":
+		return credentials.NewFileAWSCredentials(path, "")
+	case process != "":
 		return processKeys(process, fetchKeysTimeout)
 	}
 	return nil
 }
 
-func sectionIn(text, wanted string) map[string]string {
-	section, values := "", map[string]string{}
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if header, ok := strings.CutPrefix(line, "["); ok {
-			section, _, _ = strings.Cut(header, "]")
-		} else if at := strings.IndexAny(line, "=:"); at > 0 && strings.TrimSpace(section) == wanted {
-			values[strings.ToLower(strings.TrimSpace(line[:at]))] = valueIn(line[at+1:])
-		}
-	}
-	return values
+func errKeysFormat() error {
+	return fmt.Errorf("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [%s]", profileName())
 }
 
+func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
+
 // valueForm is a value, in quotes or without, and perhaps a comment. A comment needs a space before or after its # or ;.
+// The parser's own rule would cut a quoted secret at " #".
 var valueForm = regexp.MustCompile(`^(?:[#;]\s.*|"([^"]*)"|'([^']*)'|(.*?))(?:\s+[#;].*)?$`)
 
 func valueIn(rest string) string {

@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/mod/modfile"
 	"golang.org/x/mod/semver"
+
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 )
 
 const module = "github.com/diarchy/diarchy"
@@ -89,7 +91,7 @@ func raiseRequirements(project string, libraryMod, librarySum []byte) (*modfile.
 func writeMod(project string, mod *modfile.File) error {
 	mod.SortBlocks()
 	mod.Cleanup()
-	return replaceFile(filepath.Join(project, "go.mod"), modfile.Format(mod.Syntax))
+	return durable.WriteFile(filepath.Join(project, "go.mod"), modfile.Format(mod.Syntax))
 }
 
 func addSums(project string, sums []byte) error {
@@ -100,15 +102,5 @@ func addSums(project string, sums []byte) error {
 	}
 	lines := bytes.FieldsFunc(slices.Concat(sums, have), func(r rune) bool { return r == '\n' || r == '\r' })
 	slices.SortFunc(lines, bytes.Compare)
-	return replaceFile(name, append(bytes.Join(slices.CompactFunc(lines, bytes.Equal), []byte("\n")), '\n'))
-}
-
-// replaceFile leaves the former content if the disk is full.
-func replaceFile(name string, content []byte) error {
-	temp := name + ".renewed"
-	defer os.Remove(temp)
-	if err := os.WriteFile(temp, content, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(temp, name)
+	return durable.WriteFile(name, append(bytes.Join(slices.CompactFunc(lines, bytes.Equal), []byte("\n")), '\n'))
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/mod/modfile"
+
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 )
 
 // unpublished is the version that a project requires while it replaces the module.
@@ -142,7 +144,7 @@ func (p *Packed) Renew(warn func(string)) error {
 			return err
 		}
 	}
-	if err := replaceFile(p.File(), p.ours.Bytes()); err != nil {
+	if err := durable.WriteFile(p.File(), p.ours.Bytes()); err != nil {
 		return err
 	}
 	if err := writeMod(p.project, mod); err != nil {

@@ -43,7 +43,7 @@ type Webhook struct {
 	log    io.Writer
 
 	failing string // the id of the event that backoff is for
-	backoff time.Duration
+	backoff notify.Backoff
 }
 
 // NewWebhook signs with each of the secrets. Its errors and its log never have a secret, or the path of the address.
@@ -102,11 +102,10 @@ func (w *Webhook) Deliver(b *consuming.Batch) error {
 }
 
 func (w *Webhook) backOff(event string) time.Duration {
-	w.backoff = min(2*w.backoff, backoffMax)
 	if w.failing != event {
-		w.failing, w.backoff = event, backoffMin
+		w.failing, w.backoff = event, notify.Backoff{Min: backoffMin, Max: backoffMax}
 	}
-	return pacing.Jitter(w.backoff)
+	return pacing.Jitter(w.backoff.Next())
 }
 
 func (w *Webhook) post(ctx context.Context, e consuming.Event) (retryAfter time.Duration, _ error) {

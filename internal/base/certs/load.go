@@ -457,8 +457,8 @@ func loadPEM(path, what string) ([]*pem.Block, error) {
 		return nil, fmt.Errorf("no %s file is given", what)
 	}
 	text, err := textfile.Read(path, fileBytesMax)
-	if err != nil {
-		return nil, cmp.Or(refuseBinary(path), fmt.Errorf("read the %s %s: %w", what, path, pathCause(err)))
+	if err != nil && !errors.Is(err, textfile.ErrEncoding) { // such a file has no blocks
+		return nil, fmt.Errorf("read the %s %s: %w", what, path, pathCause(err))
 	}
 	// If files were joined and the first had no newline at its end, package pem would skip both blocks.
 	text = strings.ReplaceAll(strings.ReplaceAll(text, "\ufeff", ""), "----------BEGIN", "-----\n-----BEGIN")
@@ -467,7 +467,8 @@ func loadPEM(path, what string) ([]*pem.Block, error) {
 		blocks = pemBlocks(textfile.TrimLines(text))
 	}
 	if len(blocks) == 0 {
-		return nil, cmp.Or(refuseBinary(path), fmt.Errorf("%s is not a PEM file; expected a %s", path, what))
+		return nil, fmt.Errorf("%s is not a PEM file; expected a %s, as text in UTF-8. If it is in DER or PKCS #12, "+
+			"convert it to PEM with 'openssl x509', 'openssl pkey' or 'openssl pkcs12'", path, what)
 	}
 	return blocks, nil
 }

@@ -263,7 +263,7 @@ func (cl *Cluster) writeConfig(i int, n *Node, builds string) error {
 	return nil
 }
 
-// Quote formats text as an HCL string.
+// Quote formats text as an HCL string. Package hclwrite would link go-cmp for this one line.
 func Quote(s string) string {
 	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(s))
 }

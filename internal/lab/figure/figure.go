@@ -6,20 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Whole formats an integer with all digits, in groups of three.
-func Whole(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	sign := ""
-	if n < 0 {
-		sign, s = "−", s[1:]
-	}
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return sign + s
-}
+func Whole(n int64) string { return strings.Replace(humanize.Comma(n), "-", "−", 1) }
 
 // Short formats a number with two or three significant digits: 41,200; 7.3; 0.085.
 func Short(x float64) string {
@@ -79,13 +71,10 @@ func Seconds(s float64) string {
 
 // Bytes formats a size.
 func Bytes(n float64) string {
-	for _, unit := range []string{" B", " KiB", " MiB", " GiB"} {
-		if math.Round(n) < 1024 {
-			return Short(n) + unit
-		}
-		n /= 1024
+	if n >= 10 {
+		return humanize.IBytes(uint64(math.Round(n)))
 	}
-	return Short(n) + " TiB"
+	return Short(n) + " B" // a mean or a difference
 }
 
 // Percent formats a fraction as a percentage: 0.5 becomes 50 %.

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 )
 
 // SoakReport summarizes a soak test.
@@ -172,10 +174,7 @@ func (s *soak) write() error {
 			fmt.Fprintf(&b, "%s %d %d\n", l, r.from, r.to)
 		}
 	}
-	if err := os.WriteFile(s.file+".new", []byte(b.String()), 0o644); err != nil {
-		return fmt.Errorf("write seeds done: %w", err)
-	}
-	if err := os.Rename(s.file+".new", s.file); err != nil {
+	if err := durable.WriteFile(s.file, []byte(b.String())); err != nil {
 		return fmt.Errorf("write seeds done: %w", err)
 	}
 	return nil

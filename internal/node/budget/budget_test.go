@@ -84,7 +84,7 @@ func TestOnlyAKnownSizeIsRefused(t *testing.T) {
 	if err := errors.Join(refusal(t, b, Decided, large), refusal(t, b, Upgrade, plugin), refusal(t, New("", nil, nil), Upgrade, large)); err != nil {
 		t.Error(err)
 	}
-	const want = "needs about 900.0 MiB: 300.0 MiB of 1000.0 MiB are free, and it needs 200.0 MiB in reserve"
+	const want = "needs about 900 MiB: 300 MiB of 1000 MiB are free, and it needs 200 MiB in reserve"
 	if err := refusal(t, b, RestoreTrial, plugin); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v", err)
 	}

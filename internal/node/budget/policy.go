@@ -14,10 +14,10 @@ package budget
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 // A Purpose says why temporary state machines run, and so how much they may take.
@@ -136,13 +136,12 @@ func (s *Shortage) ExcludesOneCopy(state State) bool {
 
 // newShortage describes work that needs so many more bytes, or 0 if that is unknown.
 func newShortage(node, what string, began, now service.Room, need int64) *Shortage {
-	mib := func(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(max(0, bytes))/(1<<20)) }
 	if need > 0 {
-		what += ", which needs about " + mib(need)
+		what += ", which needs about " + bytesize.Format(need)
 	} else if taken := began.Free - now.Free; taken > 0 {
-		what += ", which was stopped after " + mib(taken)
+		what += ", which was stopped after " + bytesize.Format(taken)
 	}
 	return &Shortage{now, engine.ErrNoRoom.Because(
 		"node %s has too little %s for %s: %s of %s are free, and it needs %s in reserve; delete data, or increase %s",
-		node, now.Resource, what, mib(now.Free), mib(now.Size), mib(now.Reserve), now.Limit)}
+		node, now.Resource, what, bytesize.Format(now.Free), bytesize.Format(now.Size), bytesize.Format(now.Reserve), now.Limit)}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 	"github.com/diarchy/diarchy/internal/base/text/rewind"
 )
 
@@ -35,7 +36,7 @@ func (e *examination) checkConsumers() {
 				rewind.Advice(e.Name, c.Name, c.Survived.String(), c.NeedsRebuild)).Command = list
 		case c.Age > consumerLagMax:
 			e.add(service.Warning, "consumer-lags", "", "consumer %s has a backlog of %s, whose oldest event has waited for %s; %s",
-				c.Name, sizeText(int64(c.Bytes)), c.Age.Round(time.Second), describeProcess(&c)).Command = list
+				c.Name, bytesize.Format(int64(c.Bytes)), c.Age.Round(time.Second), describeProcess(&c)).Command = list
 		}
 	}
 	limit := int64(e.Limits.BacklogMax())
@@ -45,10 +46,10 @@ func (e *examination) checkConsumers() {
 	largest := slices.MaxFunc(leader.Consumers, func(a, b service.ConsumerStatus) int { return cmp.Compare(a.Bytes, b.Bytes) })
 	const text = "the backlog of events has %s of %s, %s. Consumer %s has the most; %s"
 	if bytes < limit {
-		e.add(service.Warning, "backlog-nearly-full", "", text, sizeText(bytes), sizeText(limit),
+		e.add(service.Warning, "backlog-nearly-full", "", text, bytesize.Format(bytes), bytesize.Format(limit),
 			"and commands will be rejected at that limit", largest.Name, describeProcess(&largest)).Command = list
 	} else {
-		e.add(service.Critical, "backlog-full", "", text, sizeText(bytes), sizeText(limit),
+		e.add(service.Critical, "backlog-full", "", text, bytesize.Format(bytes), bytesize.Format(limit),
 			"so commands are rejected", largest.Name, describeProcess(&largest)).Command = list
 	}
 }

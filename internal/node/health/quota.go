@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 // QuotaWarnPercent is how much of its quota a group can use before that is a problem.
@@ -37,28 +38,19 @@ func DescribeUsage(u service.Usage) string {
 	case !u.Counted:
 		return ""
 	case u.Quota == 0:
-		return sizeText(u.Size)
+		return bytesize.Format(u.Size)
 	}
-	return fmt.Sprintf("%s of %s (%d%%)", sizeText(u.Size), sizeText(u.Quota), percentUsed(u))
+	return fmt.Sprintf("%s of %s (%d%%)", bytesize.Format(u.Size), bytesize.Format(u.Quota), percentUsed(u))
 }
 
 func percentUsed(u service.Usage) int64 { return int64(100 * float64(u.Size) / float64(u.Quota)) }
-
-func sizeText(bytes int64) string {
-	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		if one := int64(1) << (40 - 10*i); bytes >= one {
-			return fmt.Sprintf("%.1f %s", float64(bytes)/float64(one), unit)
-		}
-	}
-	return fmt.Sprintf("%d bytes", bytes)
-}
 
 func (e *examination) checkQuota() {
 	u := UsageOf(e.GroupStatus)
 	switch r := Uncounted(e.GroupStatus); {
 	case u.Quota == 0:
 	case r != nil:
-		advise(e.add(service.Warning, "quota-ignored", "", "the group has a quota of %s, but the state machine of replica %s does not count its size and ignores it", sizeText(u.Quota), r.Name),
+		advise(e.add(service.Warning, "quota-ignored", "", "the group has a quota of %s, but the state machine of replica %s does not count its size and ignores it", bytesize.Format(u.Quota), r.Name),
 			"; upgrade to a version of the state machine that does, or run '%s'", e.command("quota", "none"))
 	case u.Counted && percentUsed(u) >= QuotaWarnPercent:
 		const mib = 1 << 20

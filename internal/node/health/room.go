@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 // Files are the sizes of one replica's files.
@@ -64,11 +65,10 @@ func DescribeShortage(node string, r service.Room) string {
 	if r.Size == 0 {
 		return fmt.Sprintf("node %s is short of %s for the group's state, so its replica stands aside; delete data, or give the node more", node, r.Resource)
 	}
-	mib := func(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(max(0, bytes))/(1<<20)) }
 	var including string
 	if r.ForSnapshots > 0 {
-		including = fmt.Sprintf(", including %s for a plugin's snapshot", mib(r.ForSnapshots))
+		including = fmt.Sprintf(", including %s for a plugin's snapshot", bytesize.Format(r.ForSnapshots))
 	}
 	return fmt.Sprintf("node %s is short of %s: %s of %s are free, and it needs %s in reserve%s; delete data, or increase %s",
-		node, r.Resource, mib(r.Free), mib(r.Size), mib(r.Reserve), including, r.Limit)
+		node, r.Resource, bytesize.Format(r.Free), bytesize.Format(r.Size), bytesize.Format(r.Reserve), including, r.Limit)
 }

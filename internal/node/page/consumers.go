@@ -3,6 +3,8 @@ package page
 import (
 	"cmp"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -15,7 +17,7 @@ type consumerView struct {
 
 func consumerViews(list []service.ConsumerStatus) (views []consumerView) {
 	for _, c := range list {
-		v := consumerView{Name: c.Name, State: cmp.Or(c.Process, "no process"), Events: plural(c.Events, "event"), Size: plural(c.Bytes, "byte"), Rewound: c.Rewound}
+		v := consumerView{Name: c.Name, State: cmp.Or(c.Process, "no process"), Events: english.Plural(c.Events, "event", ""), Size: english.Plural(c.Bytes, "byte", ""), Rewound: c.Rewound}
 		if c.Events > 0 {
 			v.Age = ago(c.Age)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/node/health"
@@ -150,7 +152,7 @@ func detail(r *service.ReplicaStatus) string {
 		words += ", snapshots fail"
 	}
 	if m.Restarts > 0 {
-		words += ", " + plural(m.Restarts, "restart")
+		words += ", " + english.Plural(m.Restarts, "restart", "")
 	}
 	if r.Suffrage == "none" {
 		words = "not a member, " + words

@@ -11,6 +11,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
@@ -103,7 +105,7 @@ func (v *keysView) list(read func([]byte) ([]byte, error)) error {
 }
 
 func viewOf(it kv.Item, key, value string) itemView {
-	out := itemView{Key: it.Key, Shown: key, Value: value, Size: plural(len(it.Value), "byte"), Revision: strconv.FormatUint(it.Revision, 10)}
+	out := itemView{Key: it.Key, Shown: key, Value: value, Size: english.Plural(len(it.Value), "byte", ""), Revision: strconv.FormatUint(it.Revision, 10)}
 	if it.Expires != 0 {
 		out.Expires = time.Unix(0, it.Expires).UTC().Format(time.RFC3339)
 	}
@@ -156,7 +158,7 @@ func valueText(b []byte) string {
 		text = hex.Dump(b[:shown])
 	}
 	if shown < len(b) {
-		text += "\n… and " + plural(len(b)-shown, "more byte")
+		text += "\n… and " + english.Plural(len(b)-shown, "more byte", "")
 	}
 	return text
 }

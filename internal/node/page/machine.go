@@ -10,6 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -149,7 +151,7 @@ func (m *machineView) fill(a *service.Activity, now time.Time, saves bool) {
 	for _, l := range slices.Backward(a.Output[max(0, len(a.Output)-linesShown):]) {
 		m.Output = append(m.Output, lineView{l.Time.Local().Format(time.TimeOnly), display.Text(l.Text), l.Crash})
 	}
-	m.CallerCount, m.CallCount = plural(a.CallerCount, "caller"), plural(a.Waiting.Count, "waiting call")
+	m.CallerCount, m.CallCount = english.Plural(a.CallerCount, "caller", ""), english.Plural(a.Waiting.Count, "waiting call", "")
 	for _, c := range a.Waiting.Oldest {
 		since := "since before the last snapshot"
 		if !c.Time.IsZero() {
@@ -163,7 +165,7 @@ func (m *machineView) fill(a *service.Activity, now time.Time, saves bool) {
 			what = "timeout " + c.Timeout.String()
 		}
 		if c.Waiting > 0 {
-			what += ", " + plural(c.Waiting, "waiting call")
+			what += ", " + english.Plural(c.Waiting, "waiting call", "")
 		}
 		m.Callers = append(m.Callers, callView{callerText(c.ID, c.Name), what})
 	}
@@ -224,5 +226,5 @@ func excerptText(e service.Excerpt, escape func(string) string) string {
 	if len(e.Data) == e.Size {
 		return escape(string(e.Data))
 	}
-	return escape(cut(string(e.Data), max(0, len(e.Data)-utf8.UTFMax))) + "… (" + plural(e.Size, "byte") + ")"
+	return escape(cut(string(e.Data), max(0, len(e.Data)-utf8.UTFMax))) + "… (" + english.Plural(e.Size, "byte", "") + ")"
 }

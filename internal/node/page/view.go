@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/display"
@@ -132,9 +134,9 @@ func (v *view) front(k *clusterState, q query, listed bool) {
 			reachable++
 		}
 	}
-	v.Facts = plural(len(k.health.Groups), "group")
+	v.Facts = english.Plural(len(k.health.Groups), "group", "")
 	if n := len(k.health.Nodes); n > 0 {
-		v.Facts += fmt.Sprintf(", %d of %s reachable", reachable, plural(n, "node"))
+		v.Facts += fmt.Sprintf(", %d of %s reachable", reachable, english.Plural(n, "node", ""))
 	}
 	if listed {
 		v.List = v.list(k, q)
@@ -147,9 +149,9 @@ func groupFacts(h *service.GroupHealth) string {
 	case h.Voters == 0:
 		return ""
 	case !h.Serves:
-		return fmt.Sprintf("%d of %s working, takes no commands", h.Working, plural(h.Voters, "voter"))
+		return fmt.Sprintf("%d of %s working, takes no commands", h.Working, english.Plural(h.Voters, "voter", ""))
 	}
-	return fmt.Sprintf("%d of %s healthy, failure tolerance %d", h.Working, plural(h.Voters, "voter"), h.Survives)
+	return fmt.Sprintf("%d of %s healthy, failure tolerance %d", h.Working, english.Plural(h.Voters, "voter", ""), h.Survives)
 }
 
 // colours is the number of engine colours in page.css.

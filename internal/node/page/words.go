@@ -2,27 +2,14 @@ package page
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // count formats a number with thousands separators.
-func count(n uint64) string {
-	s := strconv.FormatUint(n, 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-// plural returns "1 replica" or "2 replicas".
-func plural(n int, one string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return count(uint64(n)) + " " + one + "s"
-}
+func count(n uint64) string { return humanize.Comma(int64(n)) }
 
 // short formats a duration with one unit, such as "0.42 ms", "120 ms" or "3 h".
 func short(d time.Duration) string {

@@ -12,18 +12,18 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/system/neterr"
 )
 
 // accept accepts connections until the listener is closed. After any other error, such as "too many
 // open files", it waits and tries again.
 func (s *Net) accept() {
-	const shortest, longest = 5 * time.Millisecond, time.Second
-	pause := shortest
+	backoff := notify.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		raw, err := s.c.Listener.Accept()
 		if err == nil {
-			pause = shortest
+			backoff.Reset()
 			s.receive(raw)
 			continue
 		}
@@ -31,14 +31,9 @@ func (s *Net) accept() {
 			return
 		}
 		s.quiet.log(s.c.Logger, slog.LevelWarn, "cannot accept connections from other nodes; trying again", "error", err)
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-s.ctx.Done():
-			t.Stop()
+		if !notify.Sleep(s.ctx, backoff.Next()) {
 			return
 		}
-		pause = min(2*pause, longest)
 	}
 }
 

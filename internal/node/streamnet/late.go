@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 const (
@@ -76,7 +78,7 @@ func (q *lateQueue) put(p []byte, f LinkFault) {
 	q.pieces = append(q.pieces, piece)
 	q.bytes += len(p)
 	q.mu.Unlock()
-	notify(q.arrived)
+	notify.Poke(q.arrived)
 }
 
 // finish adds the end of the connection, which travels as slowly as bytes do.
@@ -84,7 +86,7 @@ func (q *lateQueue) finish(err error, f LinkFault) {
 	q.mu.Lock()
 	q.end, q.endDue = err, time.Now().Add(f.drawDelay())
 	q.mu.Unlock()
-	notify(q.arrived)
+	notify.Poke(q.arrived)
 }
 
 // take copies the due bytes to p. If there are none, it returns the time until the next
@@ -105,7 +107,7 @@ func (q *lateQueue) take(p []byte) (n int, wait time.Duration, err error) {
 		}
 	}
 	if n > 0 {
-		notify(q.taken)
+		notify.Poke(q.taken)
 		return n, 0, nil
 	}
 	if len(q.pieces) == 0 && q.end != nil {
@@ -127,12 +129,4 @@ func (f LinkFault) drawDelay() time.Duration {
 // losesOneOf draws whether at least one of so many packets is lost.
 func (f LinkFault) losesOneOf(packets int) bool {
 	return f.Loss > 0 && rand.Float64() >= math.Pow(1-min(f.Loss, 1), float64(packets))
-}
-
-// notify sends to c without blocking.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

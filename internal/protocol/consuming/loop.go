@@ -175,11 +175,12 @@ func (l *loop) fetch(ctx context.Context, f Fetch) (turn uint64, events []Event,
 }
 
 func (l *loop) retry(ctx context.Context, call func() error) error {
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax, l.Lease/3) {
+	backoff := notify.Backoff{Min: pauseMin, Max: min(pauseMax, l.Lease/3)}
+	for {
 		if err := call(); err == nil || ctx.Err() != nil || l.remote.Judge(err) != Outage {
 			return err
 		}
-		notify.Sleep(ctx, pacing.Jitter(pause))
+		notify.Sleep(ctx, pacing.Jitter(backoff.Next()))
 	}
 }
 
@@ -224,7 +225,7 @@ func (t *turn) ack(ctx context.Context, through string) error {
 // deliver returns nil if the caller has left the loop.
 func (t *turn) deliver(yield func(*Batch) bool) error {
 	position, err := t.storedPosition()
-	first, pause := "", pauseMin // the backoff grows while batches begin with the same event
+	first, backoff := "", notify.Backoff{Min: pauseMin, Max: pauseMax} // it grows while batches begin with the same event
 	for err == nil {
 		b := &Batch{Previous: position, turn: t}
 		_, b.Events, err = t.fetch(t.ctx, Fetch{Turn: t.id, After: position, Wait: pollFor, MaxEvents: t.MaxEvents, MaxBytes: t.MaxBytes})
@@ -233,7 +234,8 @@ func (t *turn) deliver(yield func(*Batch) bool) error {
 		}
 		b.Last = b.Events[len(b.Events)-1].ID
 		if first != b.Events[0].ID {
-			first, pause = b.Events[0].ID, pauseMin
+			first = b.Events[0].ID
+			backoff.Reset()
 		}
 		wantsMore := yield(b)
 		b.isExpired.Store(true)
@@ -242,10 +244,9 @@ func (t *turn) deliver(yield func(*Batch) bool) error {
 			return nil
 		case b.isAcked.Load():
 			position = b.Last
-		case !notify.Sleep(t.ctx, pacing.Jitter(pause)):
+		case !notify.Sleep(t.ctx, pacing.Jitter(backoff.Next())):
 			return t.ctx.Err()
 		default:
-			pause = min(2*pause, pauseMax)
 			position, err = t.storedPosition()
 		}
 	}

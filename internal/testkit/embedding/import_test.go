@@ -108,7 +108,7 @@ func TestTheClientLinksFewModules(t *testing.T) {
 	linked := strings.Fields(goTool(t, "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", "./client"))
 	slices.Sort(linked)
 	const want = "connectrpc.com/connect github.com/cespare/xxhash/v2 github.com/diarchy/diarchy github.com/google/btree " +
-		"google.golang.org/protobuf"
+		"golang.org/x/text google.golang.org/protobuf"
 	if got := strings.Join(slices.Compact(linked), " "); got != want {
 		t.Errorf("the client links %s: see docs/reference/dependencies.md", got)
 	}

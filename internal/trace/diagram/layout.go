@@ -2,9 +2,12 @@ package diagram
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/mitchellh/go-wordwrap"
 )
 
 // Sizes in pixels.
@@ -126,15 +129,8 @@ func sameMessage(rows []*placed, s *Step) *placed {
 }
 
 // wrap breaks a text into lines that fit beside the lanes.
-func wrap(text string) (lines []string) {
-	for word := range strings.SplitSeq(strings.TrimSpace(text), " ") {
-		if n := len(lines); n > 0 && widthOf(lines[n-1]+" "+word) <= textWidth {
-			lines[n-1] += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return lines
+func wrap(text string) []string {
+	return strings.Split(wordwrap.WrapString(strings.TrimSpace(text), uint(math.Floor(textWidth/charWidth))), "\n")
 }
 
 func widthOf(text string) float64 { return float64(utf8.RuneCountInString(text)) * charWidth }

@@ -1,11 +1,13 @@
-// Package durable syncs directories of the real file system. Package storage builds on it.
+// Package durable syncs directories and replaces files of the real file system. Package storage builds on it.
 //
 // To make a new file durable, fsync of the file is not enough. The file's name is
 // durable only after an fsync of its directory.
 package durable
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"sync/atomic"
 )
 
@@ -19,6 +21,22 @@ func SyncDir(dir string) error {
 		return fmt.Errorf("sync directory: %w", err)
 	}
 	return nil
+}
+
+// WriteFile replaces a file that others may read, such as a report. A crash or a full disk leaves its old or its new
+// content. A node's own data is private, and is written with storage.WriteFile.
+func WriteFile(name string, content []byte) error {
+	temp := name + ".tmp"
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp)
+	_, err = f.Write(content)
+	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temp, name)
 }
 
 var watch atomic.Pointer[func(dir string)]

@@ -5,23 +5,19 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-var (
-	errUTF32 = errors.New("the file is in UTF-32: save it as UTF-8")
-	errCut   = errors.New("the file is in UTF-16 and ends in the middle of a character: save it as UTF-8")
-	errHalf  = errors.New("the file is in UTF-16 and has half a character: save it as UTF-8")
-	errNUL   = errors.New("the file contains NUL bytes, probably UTF-16 without a byte order mark: save it as UTF-8")
-)
+// ErrEncoding means that a file is binary, in another encoding, or damaged.
+var ErrEncoding = errors.New("the file is not text in UTF-8, or in UTF-16 with a byte order mark: save it as UTF-8")
 
 // Read returns a file's text with "\n" line endings and without a byte order mark. It
 // refuses files longer than bytesMax. Every error is an *fs.PathError. A caller whose
@@ -59,7 +55,7 @@ func Text(b []byte) (string, error) {
 		return "", err
 	}
 	if bytes.IndexByte(b, 0) >= 0 {
-		return "", errNUL
+		return "", ErrEncoding
 	}
 	return strings.ReplaceAll(string(b), "\n\ufeff", "\n"), nil // files that were joined have several marks
 }
@@ -136,32 +132,15 @@ const SecretBytesMin = 16
 const SecretFileBytesMax = 16 << 10
 
 // Decode converts text to UTF-8 without a byte order mark and with "\n" line endings.
-// Text without a mark is assumed to be UTF-8 and is not checked.
+// Text in UTF-8, or without a mark, is not checked.
 func Decode(b []byte) ([]byte, error) {
-	switch {
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe, 0, 0}), bytes.HasPrefix(b, []byte{0, 0, 0xfe, 0xff}):
-		return nil, errUTF32
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe}):
-		return fromUTF16(b[2:], binary.LittleEndian)
-	case bytes.HasPrefix(b, []byte{0xfe, 0xff}):
-		return fromUTF16(b[2:], binary.BigEndian)
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	// The decoder turns half a character into U+FFFD, and reads UTF-32 as UTF-16 with NULs.
+	isConverted := !bytes.HasSuffix(b, text)
+	if err != nil || isConverted && bytes.ContainsAny(text, "\ufffd\x00") {
+		return nil, ErrEncoding
 	}
-	return lines(bytes.TrimPrefix(b, []byte("\ufeff"))), nil
-}
-
-func fromUTF16(b []byte, order binary.ByteOrder) ([]byte, error) {
-	if len(b)%2 != 0 {
-		return nil, errCut
-	}
-	units := make([]uint16, len(b)/2)
-	for i := range units {
-		units[i] = order.Uint16(b[2*i:])
-	}
-	text := utf16.Decode(units)
-	if !slices.Equal(utf16.Encode(text), units) {
-		return nil, errHalf
-	}
-	return lines([]byte(string(text))), nil
+	return lines(text), nil
 }
 
 // lines converts line endings to "\n". A "\r" without a "\n" counts as a line ending only

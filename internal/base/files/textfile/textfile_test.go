@@ -49,17 +49,27 @@ func TestEncodingsAndLineEndings(t *testing.T) {
 }
 
 func TestErrorsNameTheProblem(t *testing.T) {
-	for want, content := range map[string]string{
-		"is in UTF-32":         "\xff\xfe\x00\x00a\x00\x00\x00",
-		"middle of a char":     "\xff\xfea",
-		"has half a character": "\xff\xfe\x3d\xd8a\x00",
-		"without a byte order": "a\x00b\x00",
-		"over the limit of 20": strings.Repeat("a", 21),
+	const encoding = "not text in UTF-8, or in UTF-16 with a byte order mark"
+	for content, want := range map[string]string{
+		"\xff\xfe\x00\x00a\x00\x00\x00": encoding, // UTF-32
+		"\xff\xfea":                     encoding, // ends within a character
+		"\xff\xfe\x3d\xd8a\x00":         encoding, // half a surrogate pair
+		"a\x00b\x00":                    encoding, // no mark
+		strings.Repeat("a", 21):         "over the limit of 20",
 	} {
 		_, err := textfile.Read(write(t, content), 20)
 		var pe *fs.PathError
 		if !errors.As(err, &pe) || !strings.Contains(pe.Err.Error(), want) {
 			t.Errorf("%q: %v, expected %q", content, err, want)
+		}
+	}
+}
+
+// The parser of a transaction must see these bytes to refuse them.
+func TestInvalidUTF8IsNotReplaced(t *testing.T) {
+	for _, mark := range []string{"", "\ufeff"} {
+		if got, err := textfile.Text([]byte(mark + "M\xfcller")); got != "M\xfcller" || err != nil {
+			t.Errorf("with the mark %q: %q, %v", mark, got, err)
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // killWithin is how long killed processes may take to end. One that waits for a disk ends only after that.
@@ -134,8 +136,9 @@ func signalAll(s syscall.Signal, match func(process) bool) {
 // returns those that still run.
 func killAll(match func(process) bool) (survivors []int) {
 	deadline := time.Now().Add(killWithin)
+	backoff := notify.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	// A reading of /proc misses a process whose parent ends meanwhile, so it takes two that find nothing to kill.
-	for calm, pause := 0, time.Millisecond; calm < 2 && time.Now().Before(deadline); {
+	for calm := 0; calm < 2 && time.Now().Before(deadline); {
 		survivors, calm = nil, calm+1
 		for _, p := range descendants(match, false) {
 			survivors = append(survivors, p.pid)
@@ -144,8 +147,7 @@ func killAll(match func(process) bool) (survivors []int) {
 			}
 		}
 		if calm == 0 {
-			time.Sleep(pause)
-			pause = min(2*pause, 100*time.Millisecond)
+			time.Sleep(backoff.Next())
 		}
 	}
 	return survivors

@@ -1,5 +1,5 @@
 // Package bytesize reads sizes as people type them, for the configuration, flags and the options of
-// engines.
+// engines, and formats sizes for messages.
 package bytesize
 
 import (
@@ -43,15 +43,15 @@ func Parse(text string) (int64, error) {
 	return n.Int64(), nil
 }
 
+// Format returns a rounded size, such as "1.5 GiB". A negative size counts as 0.
+func Format(n int64) string { return humanize.IBytes(uint64(max(0, n))) }
+
 // Flag is a flag for a size, of package flag or pflag.
 type Flag[T int | int64] struct{ To *T }
 
-// Set takes a size, or whatever a flag for an integer takes, such as 0x400.
+// Set takes what [Parse] takes.
 func (f Flag[T]) Set(text string) error {
-	n, err := strconv.ParseInt(text, 0, 64)
-	if err != nil {
-		n, err = Parse(text)
-	}
+	n, err := Parse(text)
 	*f.To = T(n)
 	return err
 }

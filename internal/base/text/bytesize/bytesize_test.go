@@ -19,7 +19,7 @@ func TestParse(t *testing.T) {
 }
 
 func TestFlag(t *testing.T) {
-	for _, text := range []string{"1024", "0x400", "1_024", "1KiB"} {
+	for _, text := range []string{"1024", "01024", "1KiB"} {
 		var n int
 		if err := (Flag[int]{&n}).Set(text); n != 1024 || err != nil {
 			t.Errorf("%q is %d, %v", text, n, err)
