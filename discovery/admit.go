@@ -67,6 +67,9 @@ func (h *memberTable) admit(r *record) *refusal {
 		}
 		return &refusal{refusedCluster, text}
 	}
+	if r.level < h.levelMin {
+		return h.refuseOutdated(r)
+	}
 	if no := h.checkConflict(r, &h.self); no != nil {
 		return no
 	}
@@ -184,7 +187,7 @@ func (h *memberTable) ownConflict() (Conflict, bool) {
 	var newest Conflict
 	for _, e := range h.conflicts.byKey {
 		own := e.Name == h.self.name || e.ID == engine.NodeID(h.self.meta.ID.String())
-		if own && e.Kind != OtherCluster && e.Last.After(newest.Last) {
+		if own && (e.Kind == SameName || e.Kind == SameID) && e.Last.After(newest.Last) {
 			newest = e.Conflict
 		}
 	}

@@ -53,6 +53,8 @@ type Config struct {
 	Version string
 	// Level is the highest feature level that the node can work at; 0 means 1.
 	Level int
+	// LevelMin is the lowest Level that another node may have. See Pool.Outdated.
+	LevelMin int
 	// Label separates pools that share a network: packets with another label are
 	// dropped. It has at most 255 bytes.
 	Label string

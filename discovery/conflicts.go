@@ -11,7 +11,7 @@ import (
 )
 
 // ConflictKind is the reason of a conflict: two nodes have the same name or id, or a node
-// belongs to another cluster.
+// belongs to another cluster, or its release is too old.
 type ConflictKind string
 
 // Kinds of conflict.
@@ -23,6 +23,8 @@ const (
 	SameID ConflictKind = "id"
 	// OtherCluster: a node that belongs to another cluster contacts this cluster.
 	OtherCluster ConflictKind = "cluster"
+	// Outdated: a node's release is too old to run beside this one.
+	Outdated ConflictKind = "release"
 )
 
 // Conflict describes a refused node and the node that it conflicts with.
@@ -87,17 +89,20 @@ func (c *conflicts) note(kind ConflictKind, r *record, known, text string, now t
 
 // remove removes the conflicts of a node that has been admitted.
 func (c *conflicts) remove(r *record) {
-	for _, kind := range []ConflictKind{SameName, SameID, OtherCluster} {
+	for _, kind := range []ConflictKind{SameName, SameID, OtherCluster, Outdated} {
 		delete(c.byKey, conflictKey{kind, r.name, r.meta.ID, r.addr})
 	}
 }
 
-func (c *conflicts) expire(now time.Time) {
+// expire forgets the conflicts that are over, and reports whether an outdated node was among them.
+func (c *conflicts) expire(now time.Time) (wasOutdated bool) {
 	for k, e := range c.byKey {
 		if now.Sub(e.Last) > c.kept {
 			delete(c.byKey, k)
+			wasOutdated = wasOutdated || k.kind == Outdated
 		}
 	}
+	return wasOutdated
 }
 
 // toLog returns the conflicts that are due to be logged.

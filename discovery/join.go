@@ -269,8 +269,12 @@ func (p *Pool) JoinStatus() JoinStatus {
 	return JoinStatus{Joined: joined, Rounds: s.rounds, Next: s.next, Tries: slices.Clone(s.tries), Clash: clash.Text}
 }
 
-// Searched reports whether every source has been tried once.
+// Searched reports whether every source has been tried once, and no node is Outdated. Until then, a cluster may exist that
+// Members does not show.
 func (p *Pool) Searched() bool {
+	if len(p.Outdated()) > 0 {
+		return false
+	}
 	p.search.mu.Lock()
 	defer p.search.mu.Unlock()
 	return p.search.searched

@@ -66,6 +66,7 @@ type record struct {
 type memberTable struct {
 	mu         sync.Mutex
 	self       record
+	levelMin   int // see Config.LevelMin
 	encoded    []byte
 	leaving    bool
 	byName     map[string]*record

@@ -12,12 +12,13 @@ const (
 	refusedCluster     = "cluster"     // a node or message of another cluster
 	refusedName        = "name"        // a second node with the same name
 	refusedID          = "id"          // a second node with the same id
+	refusedRelease     = "release"     // a node whose release is too old
 	refusedKey         = "key"         // not encrypted with one of our keys
 	refusedLabel       = "label"       // another label
 	refusedConnections = "connections" // too many open connections
 )
 
-var refusedReasons = []string{refusedMalformed, refusedCluster, refusedName, refusedID, refusedKey, refusedLabel, refusedConnections}
+var refusedReasons = []string{refusedMalformed, refusedCluster, refusedName, refusedID, refusedRelease, refusedKey, refusedLabel, refusedConnections}
 
 // metrics are the pool's own metrics. memberlist writes its metrics to go-metrics, which
 // package member connects to Prometheus.

@@ -184,6 +184,7 @@ func (p *Pool) start(ctx context.Context) error {
 	if err != nil {
 		return invalid("%v", err)
 	}
+	p.members.levelMin = p.cfg.LevelMin
 	if err := p.appear(advertise); err != nil {
 		return err
 	}
@@ -293,7 +294,7 @@ func (h *memberTable) peerAddr(id engine.UUID) (addr string, ok bool) {
 // first search round ends. To miss no change, get the channel before you read Members.
 func (p *Pool) Changed() <-chan struct{} { return p.members.changedChan() }
 
-// Conflicts lists nodes that were recently refused because of their name, id or cluster.
+// Conflicts lists nodes that were recently refused because of their name, id, cluster or release.
 func (p *Pool) Conflicts() []Conflict {
 	p.members.mu.Lock()
 	defer p.members.mu.Unlock()
@@ -377,13 +378,15 @@ func (p *Pool) logConflicts() {
 	h := p.members
 	h.mu.Lock()
 	now := h.now()
-	h.conflicts.expire(now)
+	if h.conflicts.expire(now) {
+		h.membersChanged() // for Searched
+	}
 	list := h.conflicts.toLog(now)
 	h.mu.Unlock()
 	for _, c := range list {
 		// A conflict that ends soon is normal: a node was restarted at another address.
 		level := slog.LevelWarn
-		if c.Kind == SameName || c.Last.Sub(c.First) > conflictLogEvery/2 {
+		if c.Kind == SameName || c.Kind == Outdated || c.Last.Sub(c.First) > conflictLogEvery/2 {
 			level = slog.LevelError
 		}
 		p.log.Log(context.Background(), level, "gossip refused a node: "+c.Text, "conflict", c.Kind, "count", c.Count)

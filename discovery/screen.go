@@ -17,8 +17,8 @@ import (
 // memberlist itself sends, and all the bytes that it announces.
 
 const (
-	// The limits for a message after decompression. Only release 1c9bfe5 compresses. The first is the most that
-	// a datagram holds, and the second is enough for a thousand members.
+	// The limits for a message after decompression. The first is the most that a datagram holds, and the second is enough
+	// for a thousand members. Only release 1c9bfe5 compresses, and its nodes must be recognized to be refused by name.
 	inflatedPacketBytesMax = 64 << 10
 	inflatedStreamBytesMax = 1 << 20
 	// versionsLen is the length of a member's list of protocol versions.

@@ -66,6 +66,8 @@ type NodeConfig struct {
 	NameProblems func() []string
 	// SecondCluster returns the value for that field of service.NodeInfo. It may be nil.
 	SecondCluster func() []string
+	// Outdated returns the value for that field of service.NodeInfo. It may be nil.
+	Outdated func() []string
 	// DroppedLogLines returns the value for that field of service.NodeInfo. It may be nil.
 	DroppedLogLines func() int
 	// Secrets describes this node's keys and certificates; may be nil.

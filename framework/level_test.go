@@ -262,3 +262,19 @@ func TestInterruptedRise(t *testing.T) {
 		r.atLevel(level.Max, nodes...)
 	})
 }
+
+// A founder that gossip does not know, and that does not answer, runs the previous release at least.
+func TestClusterWithAbsentFounderBeginsAtThePreviousLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		absent, err := LoadNodeID(filepath.Join(r.dir, "n3"))
+		r.must(err)
+		nodes := []*rigNode{r.start("n1"), r.start("n2")}
+		ids := []engine.NodeID{nodes[0].id, nodes[1].id, absent}
+		for _, n := range nodes {
+			r.must(n.Form(r.ctx(5*time.Second), catalogue.ClusterID(ids), ids))
+		}
+		r.registered(nodes[0])
+		r.atLevel(level.Previous, nodes...)
+	})
+}

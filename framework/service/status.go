@@ -351,6 +351,8 @@ type NodeInfo struct {
 	// SecondCluster has the gossip addresses of some nodes that belong to another cluster, although they have this node's
 	// gossip key or are among its join addresses.
 	SecondCluster []string `json:"second_cluster,omitempty"`
+	// Outdated has a sentence for each node that this one refuses because its release is too old.
+	Outdated []string `json:"outdated,omitempty"`
 	// NameProblems says why names in the node's advertise settings give no address that other nodes can use.
 	NameProblems []string `json:"name_problems,omitempty"`
 	// DroppedLogLines is how many lines the node has lately dropped, because its log's reader hung or was too slow.

@@ -17,6 +17,10 @@ const (
 	Max = 10
 )
 
+// Previous is the highest level of the previous release. A rolling upgrade is only from that release, so a node refuses
+// a peer that does not support this level, and a new cluster begins at it or a higher one. Stored data may have any level.
+const Previous = 9
+
 // The level to which each new format or behaviour belongs. Code that uses such a format or
 // behaviour must first check the current level.
 const (

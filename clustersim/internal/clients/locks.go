@@ -3,7 +3,6 @@ package clients
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -74,10 +73,9 @@ func (u *user) granted(call *call, c *contest, l *client.Lock) {
 	c.last = l
 }
 
-// failedAsCaller ends a call that needs the newest feature level. The error may be nil. A cluster that has
-// formed while a node was down is at level 1 until that node has registered.
+// failedAsCaller ends a call that needs the newest feature level. The error may be nil.
 func (u *user) failedAsCaller(c *call, err error) {
-	if err == nil || errors.Is(err, client.ErrUnsupported) && (u.w.Plan.Setup.Level != 0 || strings.Contains(err.Error(), "at feature level 1,")) {
+	if err == nil || errors.Is(err, client.ErrUnsupported) && u.w.Plan.Setup.Level != 0 {
 		u.judge.left(c)
 		return
 	}

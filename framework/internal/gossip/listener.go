@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -110,7 +111,8 @@ func (g *Listener) PresentFirst(ids []engine.NodeID) []engine.NodeID {
 }
 
 // LevelOfFounders returns the highest feature level at which all founders of a new
-// cluster can work. Gossip tells what each of them supports.
+// cluster can work. Gossip tells what each of them supports. One that it does not know runs
+// the previous release at least, or else it will be refused.
 func (g *Listener) LevelOfFounders(nodes []engine.NodeID) int {
 	if g.cfg.Members == nil {
 		return level.Max
@@ -123,7 +125,7 @@ func (g *Listener) LevelOfFounders(nodes []engine.NodeID) int {
 	}
 	lowest := level.Max
 	for _, id := range nodes {
-		lowest = min(lowest, max(1, can[id]))
+		lowest = min(lowest, cmp.Or(can[id], level.Previous))
 	}
 	return lowest
 }

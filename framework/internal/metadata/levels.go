@@ -42,7 +42,7 @@ const foundingTicks = 30
 
 // Initial returns the feature level for the catalogue of a new cluster; 0 means level
 // 1. It retries for a while, because the other founders may not have joined the cluster
-// yet, and a cluster that begins at level 1 begins without automatic moves.
+// yet. A founder that stays silent may run the previous release, but no older one.
 func (lv *Levels) Initial(ctx context.Context, founders []engine.NodeID) int {
 	l := lv.cfg.Identity.Level()
 	if l == 1 {
@@ -50,18 +50,18 @@ func (lv *Levels) Initial(ctx context.Context, founders []engine.NodeID) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(lv.cfg.CallTimeout, foundingTicks*lv.cfg.Tick))
 	defer cancel()
+	safe := min(l, level.Previous)
 	for !lv.cfg.Views.Get().Formed() { // otherwise another founder was quicker, and the result does not count
 		err := lv.prepareNodes(ctx, founders, l)
 		if err == nil {
 			return l
 		}
 		if !notify.Sleep(ctx, lv.cfg.Tick/16) {
-			lv.cfg.Log.Warn("a founder does not answer, so the cluster begins at feature level 1: "+
-				"run 'diarchy rebalance --auto on' when the level has risen", "err", err)
+			lv.cfg.Log.Warn("a founder does not answer, so the cluster begins without the newest feature level", "level", safe, "err", err)
 			break
 		}
 	}
-	return 0 // follow will raise the level later
+	return safe // Follow will raise the level later
 }
 
 // levelPause is how many ticks pass between attempts to raise the cluster's feature level.

@@ -18,7 +18,11 @@ import (
 // Unready serves a readiness probe. It returns the reasons why the node is not ready.
 func (m *Monitor) Unready(ctx context.Context, q service.Question) []string {
 	if q != service.ForTermination {
-		return m.unready(ctx, q)
+		reasons := m.unready(ctx, q)
+		if len(reasons) > 0 { // a refused node may be the cause, but a node that works without it is ready
+			reasons = slices.Concat(m.cfg.Survey.Outdated(), reasons)
+		}
+		return reasons
 	}
 	for asked := time.Now(); ; {
 		verdict, inTime := m.termination.join(ctx, m.cfg.Running, m.checkTermination)

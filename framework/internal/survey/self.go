@@ -60,7 +60,7 @@ func (sv *Surveyor) Self() service.NodeInfo {
 	if keys := sv.Published.Recipients.Load(); keys != nil {
 		info.BackupRecipients = *keys
 	}
-	info.SecondCluster = sv.SecondCluster()
+	info.SecondCluster, info.Outdated = sv.SecondCluster(), sv.Outdated()
 	replicas := sv.cfg.Replicas.All()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.ByName {
@@ -91,6 +91,14 @@ func (sv *Surveyor) SecondCluster() []string {
 		return nil
 	}
 	return sv.cfg.SecondCluster()
+}
+
+// Outdated returns the value for that field of service.NodeInfo.
+func (sv *Surveyor) Outdated() []string {
+	if sv.cfg.Outdated == nil {
+		return nil
+	}
+	return sv.cfg.Outdated()
 }
 
 // fileCount remembers a count of this node's descriptors, because counting takes long if they are many.

@@ -42,6 +42,7 @@ type Config struct {
 	OpenFiles       func() (open, limit int)
 	Secrets         func() *service.NodeSecrets
 	SecondCluster   func() []string
+	Outdated        func() []string
 	NameProblems    func() []string
 	DroppedLogLines func() int
 

@@ -37,7 +37,7 @@ type Config struct {
 	// Node configures the framework's node. Open sets ID, Streams, and the fields that report on gossip.
 	Node framework.NodeConfig
 	// Gossip configures the pool. If a field is also in Node, Join uses the value from Node.
-	// Its Level is this release's, unless a test sets a lower one.
+	// Its Level is this release's, unless a test sets a lower one. Then it accepts other nodes with that level.
 	Gossip discovery.Config
 	// Expect is the number of nodes that form a new cluster. With 0 the node can only join an
 	// existing cluster. ForceNew discards the node's promise from an earlier attempt to form
@@ -71,8 +71,8 @@ type Member struct {
 	tokenFileErr atomic.Pointer[string]
 	// expiry has the metrics for the expiry of the certificates.
 	expiry []prometheus.Collector
-	// These end followMoves and followTwins, and wait for them. They are set before the pool is.
-	stopMoves, stopTwins func()
+	// These end followMoves and followConflicts, and wait for them. They are set before the pool is.
+	stopMoves, stopConflicts func()
 }
 
 // Open starts the node and its replicas. The node finds no other nodes before Join.
@@ -104,7 +104,7 @@ func (m *Member) open(ctx context.Context) (err error) {
 	c.Version = cmp.Or(c.Version, release.This().String())
 	s := streamnet.Config{
 		Self: c.ID, Name: c.Name, Cluster: m.cluster, Listener: l, Dial: m.c.Dial, Resolve: m.gossip.resolve,
-		NameOf: m.gossip.nameOf, Logger: c.Logger, Metrics: c.Metrics, Faults: m.c.Faults,
+		NameOf: m.gossip.nameOf, CheckRelease: m.gossip.checkRelease, Logger: c.Logger, Metrics: c.Metrics, Faults: m.c.Faults,
 	}
 	if m.c.Certs != nil {
 		s.TLS = &streamnet.TLS{Server: m.c.Certs.PeerServer(), Client: m.c.Certs.PeerClient()}
@@ -117,7 +117,7 @@ func (m *Member) open(ctx context.Context) (err error) {
 	}
 	c.Streams, c.Secrets = m.streams, m.secrets
 	c.Members, c.Strangers, c.MembersChanged = m.gossip.members, m.gossip.strangers, m.gossip.changed
-	c.SecondCluster, c.NameProblems = m.gossip.secondCluster, m.gossip.nameProblems
+	c.SecondCluster, c.NameProblems, c.Outdated = m.gossip.secondCluster, m.gossip.nameProblems, m.gossip.outdated
 	c.Missing, c.AwaitsSources = m.gossip.missing, m.gossip.awaitsSources
 	if c.FS == nil { // a node on another file system is not on the real computer
 		c.OpenFiles, c.Memory = openFiles, memory
@@ -153,13 +153,14 @@ func (m *Member) Join() error {
 	n, g := &m.c.Node, m.c.Gossip
 	g.Name, g.ID, g.Cluster, g.DataDir, g.FS = n.Name, n.ID, m.cluster(), n.DataDir, n.FS
 	g.PeerAddr, g.ClientAddr, g.Version, g.Level = n.PeerAddr, n.ClientAddr, n.Version, cmp.Or(g.Level, level.Max)
+	g.LevelMin = min(g.Level, level.Previous)
 	g.Logger, g.Metrics = n.Logger, n.Metrics
 	pool, err := discovery.Start(g)
 	if err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	m.stopMoves = notify.Go(context.Background(), func(ctx context.Context) { m.followMoves(ctx, pool) })
-	m.stopTwins = notify.Go(context.Background(), func(ctx context.Context) { m.followTwins(ctx, pool) })
+	m.stopConflicts = notify.Go(context.Background(), func(ctx context.Context) { m.followConflicts(ctx, pool) })
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
 		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
@@ -187,6 +188,8 @@ func (m *Member) Missing() []string {
 	switch {
 	case s.Phase == discovery.PhaseFormed:
 		return m.refused()
+	case len(m.gossip.outdated()) > 0:
+		return []string{"this node forms or joins no cluster while it finds nodes whose release is too old"}
 	case s.Complaint != "":
 		return []string{s.Complaint}
 	case s.Waiting != "":
@@ -235,7 +238,7 @@ func (m *Member) leave(ctx context.Context) error {
 		return nil
 	}
 	m.stopMoves()
-	m.stopTwins()
+	m.stopConflicts()
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
 	if err := pool.Leave(ctx); err != nil && m.c.Node.Logger != nil {

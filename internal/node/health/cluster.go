@@ -109,7 +109,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		out.Zones, problems = zonesOf(s, out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
 	out.Standby, out.LeaderZones = standbySummary(s, out.Groups), s.LeaderZones
-	problems = slices.Concat(lostProblems(s, sv, out.Groups), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv), outProblems(s))
+	problems = slices.Concat(lostProblems(s, sv, out.Groups), outdatedProblems(sv), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv), outProblems(s))
 	out.Problems = merge(problems, out.Groups)
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out

@@ -38,6 +38,21 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 	return found
 }
 
+// outdatedProblems has one problem for each node that others refuse because its release is too old.
+func outdatedProblems(sv Survey) (found []service.Problem) {
+	var texts []string
+	for _, a := range sv {
+		if a.Reached {
+			texts = append(texts, a.Info.Outdated...)
+		}
+	}
+	slices.Sort(texts)
+	for _, text := range slices.Compact(texts) {
+		found = append(found, service.Problem{Name: "release-too-old", Severity: service.Warning, Text: text, Command: "diarchy explain release-too-old"})
+	}
+	return found
+}
+
 // secondClusterProblems returns a warning at most. A critical problem would stop rollouts and rebalancing, although this
 // cluster's replicas are safe, and the other one may just have got a former member's address.
 func secondClusterProblems(sv Survey) []service.Problem {

@@ -170,6 +170,9 @@ func (s *Net) checkHello(f frame, over *tls.Conn) (hello, *refusal) {
 	if no := sameCluster(h.plane, s.c.Cluster(), h.cluster); no != nil {
 		return h, no
 	}
+	if err := s.c.CheckRelease(h.from); err != nil {
+		return h, refuse(engine.RefusedVersion, "%s", err)
+	}
 	if h.from == s.c.Self && !s.asksForTwin(h) && !s.isOwnCall(h) {
 		return h, refuse(engine.RefusedSameID, "node %q and this one (%q) both have the id %s: one of them runs on a copy of the other's data directory and needs a new, empty one",
 			h.name, s.c.Name, h.from)

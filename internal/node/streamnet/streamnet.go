@@ -38,6 +38,8 @@ type Config struct {
 	// node ids to certificates: without NameOf, a node with a valid certificate can use
 	// another node's id. NameOf is used only with TLS.
 	NameOf func(engine.NodeID) (string, bool)
+	// CheckRelease returns an error for a node whose release is too old. No connection with it is made. It may be nil.
+	CheckRelease func(engine.NodeID) error
 	// TLS is nil for connections without authentication.
 	TLS *TLS
 	// MaxConns limits the accepted connections after their handshake (8,192). MaxPending
@@ -146,6 +148,9 @@ func (c *Config) fill() {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
+	}
+	if c.CheckRelease == nil {
+		c.CheckRelease = func(engine.NodeID) error { return nil }
 	}
 	if c.NameOf == nil {
 		c.NameOf = func(engine.NodeID) (string, bool) { return "", false }
@@ -258,6 +263,9 @@ func (s *Net) dial(ctx context.Context, to engine.NodeID, plane engine.Plane, gr
 	}
 	if err := checkFit(to, ""); err != nil {
 		return nil, err
+	}
+	if err := s.c.CheckRelease(to); err != nil {
+		return nil, &engine.RefusedError{To: to, Code: engine.RefusedVersion, Reason: err.Error()}
 	}
 	addr, ok := s.c.Resolve(to)
 	if !ok {
