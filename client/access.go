@@ -39,14 +39,6 @@ func (c *Client) AddAccess(ctx context.Context, a *pb.Access, token string) erro
 	return err
 }
 
-// ChangeAccess replaces the rules of an existing token or certificate. Its rate limit stays. If the
-// answer is lost, retry.
-//
-// Deprecated: use [Client.UpdateAccess].
-func (c *Client) ChangeAccess(ctx context.Context, name string, rules []*pb.AccessRule) error {
-	return c.UpdateAccess(ctx, &pb.Access{Name: name, Rules: rules})
-}
-
 // UpdateAccess changes an existing token or certificate: its rules if a has any, and its rate limit if
 // a has one. A limit of zero removes it. If the answer is lost, retry.
 func (c *Client) UpdateAccess(ctx context.Context, a *pb.Access) error {

@@ -18,14 +18,6 @@ func (c *Client) Groups(ctx context.Context) ([]*pb.GroupInfo, error) {
 // CreateGroup makes a group. If the answer is lost, the group may exist.
 func (c *Client) CreateGroup(ctx context.Context, spec *pb.GroupSpec) (*pb.GroupInfo, error) {
 	res, err := unary(ctx, c, false, &pb.CreateGroupRequest{Spec: spec}, pb.DiarchyClient.CreateGroup)
-	if err == nil && spec.GetQuota() != 0 && res.GetGroup().GetSpec().GetQuota() == 0 {
-		return res.GetGroup(), &Error{Code: pb.CodeUnsupported, Happened: Yes,
-			Message: "the group exists now, but has no quota: the node that answered runs an earlier release; upgrade the cluster, then run 'diarchy group quota'"}
-	}
-	if err == nil && spec.GetOnCrash() == "skip" && res.GetGroup().GetSpec().GetOnCrash() == "" {
-		return res.GetGroup(), &Error{Code: pb.CodeUnsupported, Happened: Yes,
-			Message: "the group exists now, but halts at a crash: the node that answered runs an earlier release; upgrade the cluster, then run 'diarchy group on-crash'"}
-	}
 	return res.GetGroup(), err
 }
 

@@ -161,7 +161,7 @@ func TestSnapshots(t *testing.T) {
 	if after, err := g.Checksum(ctx); err != nil || after.Sha256 != before.Sha256 {
 		t.Errorf("half an archive changed the state: %v", err)
 	}
-	if _, err := g.RestoreEmpty(ctx, bytes.NewReader(archive.Bytes())); !errors.Is(err, client.ErrConflict) {
+	if _, err := g.Restore(ctx, bytes.NewReader(archive.Bytes()), client.RestoreOptions{OnlyEmpty: true}); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("restored a group with data as if it had none: %v", err)
 	}
 	if _, err := g.RestoreSnapshot(ctx, bytes.NewReader(archive.Bytes())); err != nil {

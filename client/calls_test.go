@@ -3,13 +3,10 @@ package client_test
 import (
 	"context"
 	"errors"
-	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
@@ -179,39 +176,13 @@ func TestCloseEndsSessionsAndCalls(t *testing.T) {
 	})
 }
 
-// earlierNode opens sessions as a release without timeouts does.
-type earlierNode struct{ pb.UnimplementedDiarchyHandler }
-
-func (earlierNode) Version(context.Context, *pb.VersionRequest) (*pb.VersionResponse, error) {
-	return &pb.VersionResponse{}, nil
-}
-
-func (earlierNode) OpenSession(context.Context, *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
-	return &pb.OpenSessionResponse{}, nil
-}
-
-func TestATimeoutIsNeverIgnored(t *testing.T) {
-	mux := http.NewServeMux()
-	mux.Handle(pb.NewDiarchyHandler(earlierNode{}))
-	node := httptest.NewUnstartedServer(mux)
-	node.Config.Protocols = new(http.Protocols)
-	node.Config.Protocols.SetHTTP1(true)
-	node.Config.Protocols.SetUnencryptedHTTP2(true)
-	node.Start()
-	defer node.Close()
-	c, err := client.New(client.Config{Addresses: []string{node.URL}})
+func TestTimeoutOfASessionIsTooShort(t *testing.T) {
+	c, err := client.New(client.Config{Addresses: []string{"127.0.0.1:1"}}) // nothing is sent
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	if _, err := c.Group("g").OpenSession(client.SessionOptions{Timeout: time.Millisecond}); !errors.Is(err, client.ErrInvalid) {
-		t.Errorf("a timeout that is too short: %v", err)
-	}
-	s, err := c.Group("g").OpenSession(client.SessionOptions{Timeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Propose(within(t, time.Minute), nil); !errors.Is(err, client.ErrUnsupported) || !errors.Is(s.Err(), client.ErrUnsupported) {
-		t.Errorf("%v; the session: %v", err, s.Err())
+		t.Error(err)
 	}
 }

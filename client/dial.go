@@ -19,7 +19,7 @@ import (
 
 // The data path is a connection that carries only commands and queries. It starts as an
 // HTTP/1.1 upgrade request on the client port. After that, the connection carries frames (package
-// frames). A node of an earlier release ignores the request's header frames.Header; then client
+// frames). If a proxy drops the request's header frames.Header, client
 // and node use gRPC on the connection instead. docs/internals/adr/0003-client-stream.md explains why.
 const (
 	directPath     = "/v1/stream"
@@ -116,7 +116,7 @@ type upgradedConn struct {
 	net.Conn
 	r           *bufio.Reader
 	frames      bool   // the node has agreed to use frames instead of gRPC
-	cluster     string // the id that the node has named; "" from an earlier release
+	cluster     string // the id that the node has named; "" if a proxy has dropped the header
 	incarnation string
 }
 

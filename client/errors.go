@@ -194,10 +194,8 @@ func errorFrom(m *pb.Error) *Error {
 	case pb.Happened_HAPPENED_YES:
 		h = Yes
 	}
-	// Earlier releases lack the field. Only the session table reports result_gone without a number.
-	duplicate := m.Duplicate || m.Code == pb.CodeResultGone && m.Index == 0
 	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index,
-		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, Duplicate: duplicate, LastEvent: m.LastEvent}
+		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, Duplicate: m.Duplicate, LastEvent: m.LastEvent}
 }
 
 // fromConnect converts the error of a call, or that which has ended a stream.

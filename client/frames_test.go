@@ -12,7 +12,7 @@ import (
 )
 
 // withoutFrames is a connection that hides the client's header Diarchy-Frames from the node. The
-// node then uses gRPC, like a node of an earlier release.
+// node then uses gRPC.
 type withoutFrames struct {
 	net.Conn
 	hidden chan<- bool

@@ -108,7 +108,7 @@ func checkKey(key string) error {
 	return nil
 }
 
-// keySupport is whether the client's cluster honors idempotency keys. Nodes of earlier releases would ignore them.
+// keySupport is whether the client's cluster honors idempotency keys. Below feature level 8 it would ignore them.
 type keySupport struct {
 	confirmed atomic.Bool
 	turn      chan struct{} // a lock with a timeout: held while a node is asked

@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
-// lateKeys is a node that denies the feature a number of times. Like an earlier release, it ignores keys.
+// lateKeys is a node that denies the feature a number of times. Like a cluster at an old level, it ignores keys.
 type lateKeys struct {
 	*servertest.Node
 	denials atomic.Int64

@@ -15,7 +15,7 @@ import (
 // names that cluster, and nodes of other clusters refuse it.
 
 // ClusterID returns the id of the client's cluster: the first that a node at [Config.Addresses] has named. It sends no request.
-// It returns "" before [Client.Connect] or the first command, and if the node has no cluster yet or runs an early release.
+// It returns "" before [Client.Connect] or the first command, and if the node has no cluster yet.
 func (c *Client) ClusterID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -245,7 +245,7 @@ func (w *keyWatcher) followEvents(ctx context.Context) (err error) {
 	return err
 }
 
-// followCommands reads the key after each command, for machines and nodes of earlier releases.
+// followCommands reads the key after each command, for stored builds and feature levels without events.
 func (w *keyWatcher) followCommands(ctx context.Context) error {
 	for {
 		if _, err := w.k.g.WaitAfter(ctx, w.last.Token); err != nil && !errors.Is(err, ErrOtherHistory) {

@@ -64,7 +64,7 @@ func (g *Group) PutProgram(ctx context.Context, bundle io.Reader) (rep ProgramRe
 func (g *Group) CopyProgram(ctx context.Context, source, machine string) (rep ProgramReport, err error) {
 	route := "/programs/" + url.PathEscape(machine) + "?source=" + url.QueryEscape(source)
 	read := func(r io.Reader) error { return json.NewDecoder(r).Decode(&rep) }
-	err = g.askFirst(ctx, http.MethodPut, route, "copies of programs", Maybe, nil, read)
+	err = g.askFirst(ctx, http.MethodPut, route, Maybe, nil, read)
 	return rep, err
 }
 
@@ -81,7 +81,7 @@ func (g *Group) GetProgram(ctx context.Context, machine string, w io.Writer) err
 // After an error the data in w is incomplete. Like Programs, it asks the first node, and does not retry.
 func (g *Group) Play(ctx context.Context, export io.Reader, until string, w io.Writer) error {
 	route := "/play?until=" + url.QueryEscape(until)
-	return g.askFirst(ctx, http.MethodPost, route, "a continuous backup", No, io.NopCloser(export), func(r io.Reader) error {
+	return g.askFirst(ctx, http.MethodPost, route, No, io.NopCloser(export), func(r io.Reader) error {
 		_, err := io.Copy(w, r)
 		return err
 	})
@@ -92,13 +92,11 @@ func (g *Group) askPrograms(ctx context.Context, rest string, body io.Reader, re
 	if body != nil {
 		method, lost = http.MethodPost, Maybe
 	}
-	return g.askFirst(ctx, method, "/programs"+rest, "deployed programs", lost, body, read)
+	return g.askFirst(ctx, method, "/programs"+rest, lost, body, read)
 }
 
-// askFirst sends a request to a route of the group. Releases without the feature lack the route.
-func (g *Group) askFirst(ctx context.Context, method, route, feature string, lost Happened,
-	body io.Reader, read func(io.Reader) error,
-) error {
+// askFirst sends a request to a route of the group.
+func (g *Group) askFirst(ctx context.Context, method, route string, lost Happened, body io.Reader, read func(io.Reader) error) error {
 	n, e := g.c.firstNode()
 	if e == nil {
 		_, e = n.reach(ctx, true)
@@ -115,7 +113,7 @@ func (g *Group) askFirst(ctx context.Context, method, route, feature string, los
 	if err == nil {
 		defer res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			return routeRefusal(res, n.addr, feature)
+			return routeRefusal(res, n.addr)
 		}
 		err = read(res.Body)
 	}
@@ -125,12 +123,9 @@ func (g *Group) askFirst(ctx context.Context, method, route, feature string, los
 	return nil
 }
 
-func routeRefusal(res *http.Response, addr, feature string) *Error {
+func routeRefusal(res *http.Response, addr string) *Error {
 	e := refusedUpgrade(res, addr)
-	switch e.Code {
-	case pb.CodeNotFound, pb.CodeMethodNotAllowed:
-		return &Error{Code: pb.CodeUnsupported, Message: "the node at " + addr + " runs a release without " + feature + ": upgrade all nodes first"}
-	case pb.CodeOutcomeUnknown, pb.CodeInternal:
+	if e.Code == pb.CodeOutcomeUnknown || e.Code == pb.CodeInternal {
 		e.Happened = Maybe
 	}
 	return e

@@ -176,9 +176,6 @@ func (s *Session) send(ctx context.Context, r request) (answer, *proposeError) {
 	return answer{}, &proposeError{err: e, maybe: t.maybe, collided: collided}
 }
 
-var errNoTimeouts = &lifeline.Failure{Code: pb.CodeUnsupported,
-	Message: "the node runs a release without sessions that time out: upgrade all nodes, then open another session"}
-
 // register opens the session in the group, once. If it fails, no command was sent.
 func (s *Session) register(ctx context.Context) *Error {
 	if s.registered.Load() {
@@ -200,15 +197,10 @@ func (s *Session) register(ctx context.Context) *Error {
 	req := &pb.OpenSessionRequest{Group: s.g.name, Session: s.id[:], Ordered: s.ordered, TimeoutMs: milliseconds(s.timeout)}
 	t := s.g.c.newTry(nil, false, true)
 	t.quick = true
-	res, err := unaryWith(ctx, s.g.c, t, req, pb.DiarchyClient.OpenSession)
-	if err != nil {
+	if _, err := unaryWith(ctx, s.g.c, t, req, pb.DiarchyClient.OpenSession); err != nil {
 		e := *fromConnect(err)
 		e.Happened = No
 		return &e
-	}
-	if res.TimeoutMs != req.TimeoutMs { // the session exists without its timeout, so it must never be used
-		s.line.End(errNoTimeouts)
-		return errorOf(errNoTimeouts, No)
 	}
 	if s.timeout != 0 {
 		if f := s.line.Keep(ctx, s.timeout, s.opened); f != nil {

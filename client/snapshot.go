@@ -117,17 +117,10 @@ func (g *Group) RestoreSnapshot(ctx context.Context, r io.Reader) (*pb.SnapshotR
 	return g.Restore(ctx, r, RestoreOptions{})
 }
 
-// RestoreEmpty works like RestoreSnapshot, but only if the group has never executed a command.
-//
-// Deprecated: use [Group.Restore] with RestoreOptions.OnlyEmpty.
-func (g *Group) RestoreEmpty(ctx context.Context, r io.Reader) (*pb.SnapshotReport, error) {
-	return g.Restore(ctx, r, RestoreOptions{OnlyEmpty: true})
-}
-
 // RestoreOptions are the settings of Group.Restore.
 type RestoreOptions struct {
 	// OnlyEmpty restores only if the group has never executed a command. Otherwise the error's code
-	// is CodeConflict, and nothing is changed. Nodes of earlier releases do not check this.
+	// is CodeConflict, and nothing is changed.
 	// The system group ignores it: the groups that its restore creates refuse commands until they are restored too.
 	OnlyEmpty bool
 	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup

@@ -31,7 +31,7 @@ type transport interface {
 type dataPath struct {
 	transport
 	buffered             int    // the bytes that it takes without blocking
-	cluster, incarnation string // "" from an earlier release
+	cluster, incarnation string // "" if a proxy has dropped the headers
 }
 
 type framesTransport struct {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
@@ -70,18 +69,13 @@ type RevertOptions struct {
 
 // RevertWith is [Group.RevertFrom] with options.
 func (g *Group) RevertWith(ctx context.Context, machine string, o RevertOptions) (*pb.RevertResponse, error) {
-	if _, err := g.TryRevertFrom(ctx, machine); err != nil {
-		return nil, err
+	if machine == "" { // the previous release would revert whatever the group runs
+		return nil, &Error{Code: pb.CodeInvalid, Happened: No, Message: "name the state machine to leave; nothing was changed"}
 	}
 	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name, FromMachine: machine, AcceptLoss: o.AcceptLoss}, pb.DiarchyClient.Revert)
 }
 
 // TryRevertFrom says what [Group.RevertFrom] would do, and changes nothing.
 func (g *Group) TryRevertFrom(ctx context.Context, machine string) (*pb.RevertResponse, error) {
-	r, err := read(ctx, g.c, &pb.RevertRequest{Group: g.name, FromMachine: machine, DryRun: true}, pb.DiarchyClient.Revert)
-	if err == nil && r.GetFromMachine() != machine { // earlier releases ignore the name
-		text := fmt.Sprintf("group %q runs %s, not %q; nothing was changed", g.name, r.GetFromMachine(), machine)
-		return nil, &Error{Code: pb.CodeConflict, Happened: No, Message: text}
-	}
-	return r, err
+	return read(ctx, g.c, &pb.RevertRequest{Group: g.name, FromMachine: machine, DryRun: true}, pb.DiarchyClient.Revert)
 }

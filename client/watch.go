@@ -37,11 +37,7 @@ func (k KV) WatchPrefix(ctx context.Context, prefix string, o WatchOptions) iter
 			return
 		}
 		w := &watcher{g: k.g, watch: watch, last: Token{Number: kvwatch.StartsAfter(after)}, yield: yield}
-		err = w.receive(ctx)
-		if errors.Is(err, ErrUnsupported) {
-			err = kvwatch.Run(ctx, watch, w, func(step kvwatch.Step) error { return w.pass(step.Changes) })
-		}
-		if !errors.Is(err, errWatchStopped) {
+		if err := w.receive(ctx); !errors.Is(err, errWatchStopped) {
 			yield(kv.Change{}, watchError(err))
 		}
 	}
@@ -56,16 +52,13 @@ func watchError(err error) error {
 		code = pb.CodeCompacted
 	case errors.Is(err, kv.ErrOtherHistory):
 		code = pb.CodeOtherHistory
-	case errors.Is(err, kvwatch.ErrNoWatch), errors.Is(err, kvwatch.ErrNoBound):
-		code = pb.CodeUnsupported
 	default:
 		return err
 	}
 	return &Error{Code: code, Message: err.Error(), cause: err}
 }
 
-// A watcher lets a node run a watch, and receives the answers. For nodes of earlier releases it runs the
-// watch itself, and is the kvwatch.Source.
+// A watcher lets a node run a watch, and receives the answers.
 type watcher struct {
 	g     *Group
 	watch *kv.Watch
@@ -137,33 +130,4 @@ func (w *watcher) receiveOnce(ctx context.Context, t *try) (failure *Error, end 
 		}
 		t.tries, t.leaderless, t.last = 0, time.Time{}, nil
 	}
-}
-
-// Ask implements kvwatch.Source.
-func (w *watcher) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
-	o := ReadOptions{Consistency: Stale, After: w.last, follows: true}
-	if fresh {
-		o.Consistency = Linearizable
-	}
-	a, err := w.g.Query(ctx, q, o)
-	if errors.Is(err, ErrOtherHistory) {
-		err = kv.ErrOtherHistory
-	}
-	if err == nil {
-		w.last = a.Token
-	}
-	return a.Value, a.Token.History, err
-}
-
-// Wait implements kvwatch.Source.
-func (w *watcher) Wait(ctx context.Context, watch *kv.Watch) (confirm bool, err error) {
-	return false, kvwatch.Poll(ctx, watch, func(ctx context.Context) error {
-		now, err := w.g.WaitAfter(ctx, w.last)
-		if errors.Is(err, ErrOtherHistory) {
-			return kv.ErrOtherHistory
-		}
-		// The next Ask may reach a replica that is behind, and must wait for it to catch up.
-		w.last.Number = max(w.last.Number, now.Number)
-		return err
-	})
 }

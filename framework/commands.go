@@ -79,7 +79,7 @@ func (n *Node) ProposeAsync(parent context.Context, group string, cs []service.C
 
 // OpenSession implements Service.
 func (n *Node) OpenSession(ctx context.Context, group string, id service.SessionID, o service.SessionOptions) error {
-	if o.Timeout != 0 { // a leader of an earlier release would ignore it
+	if o.Timeout != 0 { // a group at a lower level would ignore it
 		if err := n.views.Get().NeedsLevel("a session with a timeout", level.Callers); err != nil {
 			return err
 		}

@@ -126,7 +126,7 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	return info, nil
 }
 
-// checkLevelOf refuses a new group with settings that nodes of earlier releases do not know, or with a program
+// checkLevelOf refuses a new group with settings that the cluster's feature level does not have, or with a program
 // that the cluster lacks.
 func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	v, check := n.views.Get(), n.cfg.Engines[spec.Engine].CheckConfig

@@ -16,8 +16,8 @@ import (
 
 // A copy is a deploy whose bundle comes from another group, and not from the client. A signature names no group, so
 // whoever may read the source could fetch the bundle and send it back: the copy gives nobody a new power. It takes the
-// path of any deploy from there on, with the same checks of the key, and the same entries in the catalogue. So nodes
-// of earlier releases take part in it, and once it is listed, nothing that happens to the source concerns it.
+// path of any deploy from there on, with the same checks of the key, and the same entries in the catalogue.
+// Once it is listed, nothing that happens to the source concerns it.
 
 var _ service.Copier = (*Node)(nil)
 

@@ -80,9 +80,6 @@ func (n *Node) View(ctx context.Context, group string, c service.Consistency, vi
 		if after, err = n.router.Query(ctx, t, service.ReadQuery{Consistency: c, PositionOnly: true}); err != nil {
 			return err
 		}
-		if after.Position == 0 && after.Token.Number > 0 {
-			return engine.ErrUnsupported.Because("the leader of group %q runs an earlier release: upgrade it, or send a query", group)
-		}
 	}
 	return t.Local.View(ctx, after, view)
 }

@@ -222,7 +222,7 @@ func (n *Node) peerServer(serving context.Context) *inbound.Server {
 		Name: n.cfg.Name, Tick: n.cfg.Tick, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, RollCall: n.rollCall,
 		Lineage: n.lineage, Links: n.links, Replicas: n.replicas, Survey: n.survey, Router: n.router, Registration: n.registration,
 		Builds: n.builds, Rollout: n.rollout, Purger: n.purger, Failover: n.failover, Followers: n.followers, Downtime: n.placer.Downtime(),
-		RestoreCatalogue: n.restoreCatalogue, Running: n.ctx, Serving: serving,
+		Running: n.ctx, Serving: serving,
 	})
 }
 

@@ -71,22 +71,14 @@ func storeOf(configured, standard string, dir directory) (kind string, fresh boo
 	return kind, !began, nil
 }
 
-// refusalText is the content of a file beside the journal. Releases up to commit 1c9bfe5 know
-// no journal and look for a log in that file. Because of this text they refuse to start,
-// instead of creating an empty log.
-const refusalText = "The log of this replica is in the directory named journal. A release that looks for it here is too old for it.\n"
+// refusalBytesMax is more than the size of the notice in hasRefusal, and less than that of any bbolt file.
+const refusalBytesMax = 256
 
-func refuseOlderReleases(dir directory) error {
-	if found, err := dir.has(oldstore.BoltFile); found || err != nil {
-		return err
-	}
-	return storage.WriteFile(dir.fs, dir.at(oldstore.BoltFile), []byte(refusalText))
-}
-
-// hasRefusal recognises the file with refusalText by its size: no bbolt file is that small.
+// hasRefusal recognises a notice in old data. Releases up to 99d13bad wrote it beside a journal, under the name of
+// raft-boltdb's file, so that 1c9bfe5 would not create an empty log there.
 func hasRefusal(dir directory) bool {
 	info, err := dir.fs.Lstat(dir.at(oldstore.BoltFile))
-	return err == nil && info.Mode().IsRegular() && info.Size() < 2*int64(len(refusalText))
+	return err == nil && info.Mode().IsRegular() && info.Size() < refusalBytesMax
 }
 
 // logSource holds the parameters for opening a log store.
@@ -108,9 +100,6 @@ func (s *logSource) open() (backend, error) {
 	case storeMemory:
 		return memoryBackend{raft.NewInmemStore()}, nil
 	case storeJournal:
-		if err := refuseOlderReleases(s.dir); err != nil {
-			return nil, fmt.Errorf("write the notice for older releases: %w", err)
-		}
 		c := s.journalConfig()
 		c.SegmentFirst = cmp.Or(int64(s.fileBytes), c.SegmentFirst)
 		l, err := journallog.Open(c, s.fresh, s.onLost)

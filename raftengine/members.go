@@ -88,7 +88,7 @@ func (e *replica) otherMembers() []raft.Server {
 	if all := e.snaps.Intact(); len(all) > 0 && all[0].Index >= index {
 		index, conf = all[0].ConfigurationIndex, all[0].Configuration
 	}
-	if index == 0 { // an earlier release wrote this log and did not save memberships
+	if index == 0 { // old data has no saved memberships
 		first, last := e.store.bounds()
 		var l raft.Log
 		for i := first; i <= last; i++ {

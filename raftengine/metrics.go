@@ -19,10 +19,9 @@ func (e *replica) registerMetrics(c *engine.Config) (unregister func(), err erro
 			enginekit.Counter("log_syncs_total", "Fsyncs that made log entries durable.", nil, func() uint64 { _, n, _ := e.logWrites(); return n }),
 			enginekit.Counter("log_written_bytes_total", "Bytes written to the log store.", nil, func() uint64 { n, _, _ := e.logWrites(); return n }))
 	}
-	for name := range e.wal.Values() {
-		read := func() uint64 { return e.wal.Values()[name] }
-		own = append(own, enginekit.Counter("wal", "Deprecated: use diarchy_raft_wal_NAME_total, with the counter's name. raft-wal's own counters.", prometheus.Labels{"counter": name}, read))
-		if e.usesWAL() {
+	if e.usesWAL() {
+		for name := range e.wal.Values() {
+			read := func() uint64 { return e.wal.Values()[name] }
 			own = append(own, enginekit.Counter("wal_"+name+"_total", "A counter of the library raft-wal.", nil, read))
 		}
 	}

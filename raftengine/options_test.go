@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"pgregory.net/rapid"
@@ -97,10 +99,7 @@ func TestMetrics(t *testing.T) {
 		}
 		c.option(logStoreOption, storeWAL).Start() // this store has metrics of its own
 		l := c.Leader()
-		last := l.Write("a")
-		c.Until("the followers are heard of", func() bool {
-			return !slices.ContainsFunc(l.E.Status().Peers, func(p engine.PeerProgress) bool { return p.Match < last })
-		})
+		l.Write("a")
 		got := map[string]float64{}
 		for _, f := range must(reg.Gather()) {
 			for _, m := range f.Metric {
@@ -108,14 +107,13 @@ func TestMetrics(t *testing.T) {
 			}
 		}
 		for name, want := range map[string]float64{
-			"diarchy_raft_leads": 1, "diarchy_raft_last_position": float64(last), "diarchy_raft_commit_position": float64(last),
-			"diarchy_raft_peer_match_position": float64(last), "diarchy_raft_storage_stalls_total": 0,
+			"diarchy_raft_term": float64(l.E.Status().Term), "diarchy_raft_storage_stalls_total": 0,
 		} {
 			if v, ok := got[name]; !ok || v != want {
 				t.Errorf("%s is %v (there: %v), want %v", name, v, ok, want)
 			}
 		}
-		if got["diarchy_raft_wal"] == 0 {
+		if got["diarchy_raft_wal_log_appends_total"] == 0 {
 			t.Error("no metrics of raft-wal")
 		}
 		if _, err := c.Nodes[0].E.registerMetrics(&c.Nodes[0].Config); err == nil {
@@ -195,5 +193,16 @@ func TestCacheShrinksInAShortage(t *testing.T) {
 	short = true
 	if c.add([]*raft.Log{{Index: 3, Data: make([]byte, 1)}}); before != 200 || c.bytes != 1 {
 		t.Errorf("the cache has %d bytes, and then %d", before, c.bytes)
+	}
+}
+
+func TestNoticeBesideAnOldJournalIsNoLog(t *testing.T) {
+	const notice = "The log of this replica is in the directory named journal. A release that looks for it here is too old for it.\n"
+	dir := directory{storage.OS, t.TempDir()}
+	if err := errors.Join(os.Mkdir(dir.at(storePlaces[storeJournal]), 0o700), os.WriteFile(dir.at(storePlaces[storeBolt]), []byte(notice), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if kind, _, err := storeOf("", storeWAL, dir); kind != storeJournal || err != nil {
+		t.Errorf("the store is %q: %v", kind, err)
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
-	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 )
 
@@ -95,7 +94,7 @@ func hasJournal(c *cluster) bool {
 	c.Start()
 	dir := c.Leader().Config.Dir
 	_, err := os.Stat(filepath.Join(dir, journallog.Dir))
-	return err == nil || hasRefusal(directory{storage.OS, dir})
+	return err == nil
 }
 
 func hasOurCache(c *cluster) bool {

@@ -22,7 +22,7 @@ func (s *Server) keyFromPB(who sender, name string) (service.IdempotencyKey, err
 	return key, cmp.Or(key.Validate(), s.opt.keys.refusal)
 }
 
-// keyFromHeader returns no key while the cluster cannot honor it, because earlier releases ignore the header.
+// keyFromHeader returns no key while the cluster cannot honor it, that is, below feature level 8.
 func (s *Server) keyFromHeader(ctx context.Context, h http.Header, owner service.Owner) (key service.IdempotencyKey, _ error) {
 	names := h[headerKey]
 	keys, unknown := s.opt.keys.get()

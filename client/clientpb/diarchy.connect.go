@@ -301,7 +301,7 @@ type DiarchyClient interface {
 	// stopped now.
 	ReleaseStatus(context.Context, *ReleaseStatusRequest) (*ReleaseStatusResponse, error)
 	// FinishUpgrade raises the cluster's feature level, which nodes with manual_upgrade hold
-	// back. Afterwards no node can go back to the earlier release.
+	// back. Afterwards no node can go back to the previous release.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.
@@ -1605,7 +1605,7 @@ type DiarchyHandler interface {
 	// stopped now.
 	ReleaseStatus(context.Context, *ReleaseStatusRequest) (*ReleaseStatusResponse, error)
 	// FinishUpgrade raises the cluster's feature level, which nodes with manual_upgrade hold
-	// back. Afterwards no node can go back to the earlier release.
+	// back. Afterwards no node can go back to the previous release.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.

@@ -509,7 +509,7 @@ type ProposeRequest struct {
 	// Answer not_leader instead of forwarding.
 	NoForward bool `protobuf:"varint,6,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
 	// Up to 255 bytes; empty for none. A repeat gets the first result. Send it only if VersionResponse has the
-	// feature "idempotency_keys", because earlier releases ignore it.
+	// feature "idempotency_keys", because a cluster below feature level 8 ignores it.
 	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -898,8 +898,7 @@ type Run struct {
 	NoForward  bool                   `protobuf:"varint,4,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
 	Proposals  []*Proposal            `protobuf:"bytes,5,rep,name=proposals,proto3" json:"proposals,omitempty"`
 	Reads      []*Read                `protobuf:"bytes,6,rep,name=reads,proto3" json:"reads,omitempty"`
-	// Unless 0, it replaces the message's timeout for these requests. Nodes of earlier releases
-	// ignore it.
+	// Unless 0, it replaces the message's timeout for these requests.
 	TimeoutMs     uint32 `protobuf:"varint,7,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -991,8 +990,8 @@ type StreamRequest struct {
 	// the server's default.
 	TimeoutMs uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// The ids of earlier calls for which the client no longer waits. The node ends them once
-	// their run has no other open call, and still answers each. It ignores other ids, and nodes
-	// of earlier releases ignore all, or those of commands. A command may still be executed.
+	// their run has no other open call, and still answers each. It ignores other ids.
+	// A command may still be executed.
 	Abandoned     []uint64 `protobuf:"fixed64,3,rep,packed,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1332,8 +1331,7 @@ func (x *OpenSessionRequest) GetTimeoutMs() uint32 {
 
 type OpenSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Repeats the request's. Check it: nodes of earlier releases ignore a timeout, and leave
-	// this 0.
+	// Repeats the request's.
 	TimeoutMs     uint32 `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2277,7 +2275,7 @@ type TailRequest struct {
 	// Number of the first command wanted; 0 starts at the next new one.
 	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
 	// The history that the number belongs to, 16 bytes; empty for the present one. If it has
-	// ended, the error is other_history. Nodes of earlier releases ignore this field.
+	// ended, the error is other_history.
 	History       []byte `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2398,7 +2396,7 @@ func (x *TailEntry) GetData() []byte {
 type TailResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*TailEntry           `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// The history of the entries. Empty without entries, and from nodes of earlier releases.
+	// The history of the entries. Empty without entries.
 	History []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
 	// The node's incarnation, as in the header Diarchy-Incarnation; empty before the first failover.
 	Incarnation   string `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -2530,7 +2528,7 @@ func (x *WaitIndexRequest) GetHistory() []byte {
 type WaitIndexResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// The history that the number belongs to. Empty from nodes of earlier releases.
+	// The history that the number belongs to.
 	History       []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2705,11 +2703,10 @@ type GroupSpec struct {
 	Durability string            `protobuf:"bytes,6,opt,name=durability,proto3" json:"durability,omitempty"`
 	Options    map[string]string `protobuf:"bytes,7,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Limits     *Limits           `protobuf:"bytes,8,opt,name=limits,proto3" json:"limits,omitempty"`
-	// The limit on the size of the state, in bytes; 0 for none. SetQuota changes it. Nodes of
-	// earlier releases ignore this field.
+	// The limit on the size of the state, in bytes; 0 for none. SetQuota changes it.
 	Quota int64 `protobuf:"varint,9,opt,name=quota,proto3" json:"quota,omitempty"`
 	// What the group does with a command that crashes its state machine: "halt", which is the
-	// default, or "skip". SetOnCrash changes it. Nodes of earlier releases ignore this field.
+	// default, or "skip". SetOnCrash changes it.
 	OnCrash string `protobuf:"bytes,10,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
 	// Only for CreateGroup: the group refuses commands (busy) until a backup is restored into it. A group in
 	// memory ignores this field, and so does a cluster below feature level 6.
@@ -3760,23 +3757,23 @@ type ReplicaStatus struct {
 	// The newest of the commands that the group has skipped.
 	Skipped []uint64 `protobuf:"varint,22,rep,packed,name=skipped,proto3" json:"skipped,omitempty"`
 	// The replica's health, such as "fit" or "behind", and the time in ns that it takes to store
-	// what the group has committed. Not set in a local status, nor by earlier releases.
+	// what the group has committed. Not set in a local status.
 	Condition string `protobuf:"bytes,23,opt,name=condition,proto3" json:"condition,omitempty"`
 	CatchUp   int64  `protobuf:"varint,24,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
 	// Unset until the group first switches its engine.
 	Era *ReplicaEra `protobuf:"bytes,25,opt,name=era,proto3" json:"era,omitempty"`
-	// The line of the continuous backup that a leader writes, once that can be restored. Not set by earlier releases.
+	// The line of the continuous backup that a leader writes, once that can be restored.
 	ArchiveLine string `protobuf:"bytes,26,opt,name=archive_line,json=archiveLine,proto3" json:"archive_line,omitempty"`
 	// What the replica writes its state for, such as "a backup", and for how long it has, in ns. Its other snapshots and
-	// backups wait meanwhile. Empty if it writes none. Not set by earlier releases.
+	// backups wait meanwhile. Empty if it writes none.
 	CaptureFor    string `protobuf:"bytes,27,opt,name=capture_for,json=captureFor,proto3" json:"capture_for,omitempty"`
 	CaptureLasted int64  `protobuf:"varint,28,opt,name=capture_lasted,json=captureLasted,proto3" json:"capture_lasted,omitempty"`
 	// When the replicas' whole states last agreed, in ns since 1970, and after which command. When they or their files
-	// were last checked. Each is 0 if that has not happened. Not set by earlier releases.
+	// were last checked. Each is 0 if that has not happened.
 	StatesAgreedAt     int64  `protobuf:"varint,29,opt,name=states_agreed_at,json=statesAgreedAt,proto3" json:"states_agreed_at,omitempty"`
 	StatesAgreedNumber uint64 `protobuf:"varint,30,opt,name=states_agreed_number,json=statesAgreedNumber,proto3" json:"states_agreed_number,omitempty"`
 	StatesCheckedAt    int64  `protobuf:"varint,31,opt,name=states_checked_at,json=statesCheckedAt,proto3" json:"states_checked_at,omitempty"`
-	// Why this replica's state is not compared with the others'. Empty if it is. Not set by earlier releases.
+	// Why this replica's state is not compared with the others'. Empty if it is.
 	StatesNotCompared string `protobuf:"bytes,32,opt,name=states_not_compared,json=statesNotCompared,proto3" json:"states_not_compared,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -4178,13 +4175,13 @@ type GroupStatusResponse struct {
 	Membership *Membership      `protobuf:"bytes,4,opt,name=membership,proto3" json:"membership,omitempty"`
 	Replicas   []*ReplicaStatus `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	Problems   []string         `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
-	// Not set in a local status, nor by earlier releases.
+	// Not set in a local status.
 	Health *GroupHealth `protobuf:"bytes,7,opt,name=health,proto3" json:"health,omitempty"`
-	// From the replica that has applied most. Not set by earlier releases.
+	// From the replica that has applied most.
 	Usage *Usage `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
 	// How far the switch in GroupInfo has come, in a few words; empty if there is none.
 	SwitchProgress string `protobuf:"bytes,9,opt,name=switch_progress,json=switchProgress,proto3" json:"switch_progress,omitempty"`
-	// Only for callers who may read the whole group. Not set by earlier releases.
+	// Only for callers who may read the whole group.
 	Consumers     []*Consumer `protobuf:"bytes,10,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7113,7 +7110,7 @@ type UpgradeResponse struct {
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// Members that could not be asked to try the new machine, and may lack it.
 	Untried []string `protobuf:"bytes,4,rep,name=untried,proto3" json:"untried,omitempty"`
-	// Absent if the group had already switched, or its leader runs an earlier release.
+	// Absent if the group had already switched.
 	Trial *TrialReport `protobuf:"bytes,5,opt,name=trial,proto3" json:"trial,omitempty"`
 	// The leader's backup of the state from before the upgrade, as NODE:PATH; empty if it
 	// has none yet.
@@ -7216,7 +7213,7 @@ type TrialReport struct {
 	Migrated bool   `protobuf:"varint,8,opt,name=migrated,proto3" json:"migrated,omitempty"`
 	NewSteps uint32 `protobuf:"varint,9,opt,name=new_steps,json=newSteps,proto3" json:"new_steps,omitempty"`
 	Reloaded bool   `protobuf:"varint,10,opt,name=reloaded,proto3" json:"reloaded,omitempty"`
-	// How long commands will wait at the switch. Absent with replay, and from earlier releases.
+	// How long commands will wait at the switch. Absent with replay.
 	Pause *UpgradePause `protobuf:"bytes,11,opt,name=pause,proto3" json:"pause,omitempty"`
 	// These do not stop the upgrade.
 	Warnings      []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
@@ -7525,7 +7522,6 @@ type RevertRequest struct {
 	// Only report what would happen.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The state machine to leave, as in GroupSpec. The revert is refused if the group runs another. Only a dry run may omit it.
-	// Earlier releases ignore it: compare from_machine in the response to a dry run.
 	FromMachine string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
 	// Revert even if the present state cannot be saved first.
 	AcceptLoss    bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
@@ -7604,7 +7600,7 @@ type RevertResponse struct {
 	// The state with which the new history begins. Absent in a dry run.
 	Begins *Token `protobuf:"bytes,6,opt,name=begins,proto3" json:"begins,omitempty"`
 	// The backup of the discarded state as NODE:PATH, and its last command; or why there is none.
-	// Not set in a dry run, nor by earlier releases.
+	// Not set in a dry run.
 	Kept       string `protobuf:"bytes,7,opt,name=kept,proto3" json:"kept,omitempty"`
 	KeptNumber uint64 `protobuf:"varint,8,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
 	NotKept    string `protobuf:"bytes,9,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
@@ -8504,7 +8500,7 @@ type SnapshotReport struct {
 	// Why a backup was restored without a trial on a spare state machine; usually empty.
 	NotTried string `protobuf:"bytes,10,opt,name=not_tried,json=notTried,proto3" json:"not_tried,omitempty"`
 	// After a restore: the backup of the replaced state as NODE:PATH, and its last command; or why there is none.
-	// Not set if the group had executed no command, nor by earlier releases.
+	// Not set if the group had executed no command, nor by the previous release.
 	Kept          string `protobuf:"bytes,11,opt,name=kept,proto3" json:"kept,omitempty"`
 	KeptNumber    uint64 `protobuf:"varint,12,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
 	NotKept       string `protobuf:"bytes,13,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
@@ -9497,8 +9493,7 @@ type RestoreSnapshotRequest struct {
 	// Set in the last message. If the stream ends without it, the backup is incomplete
 	// and nothing is restored.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
-	// In the first message: refuse (conflict) if the group has executed a command. Nodes of
-	// earlier releases ignore this field.
+	// In the first message: refuse (conflict) if the group has executed a command.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
 	// In the first message: restore even if another version of the machine wrote the backup.
 	AnyVersion bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
@@ -9621,7 +9616,7 @@ type NodeInfo struct {
 	Groups     []string               `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
 	Self       bool                   `protobuf:"varint,9,opt,name=self,proto3" json:"self,omitempty"`
 	Cluster    string                 `protobuf:"bytes,10,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// Empty if the node names no zone, and from nodes of earlier releases.
+	// Empty if the node names no zone.
 	Zone          string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10818,7 +10813,7 @@ type VersionResponse struct {
 	Version string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	Go      string                 `protobuf:"bytes,2,opt,name=go,proto3" json:"go,omitempty"`
 	Commit  string                 `protobuf:"bytes,3,opt,name=commit,proto3" json:"commit,omitempty"`
-	// Features that this server offers beyond the first release.
+	// Features that depend on the node's release or on the cluster's feature level.
 	Features      []string `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

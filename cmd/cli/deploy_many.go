@@ -264,11 +264,8 @@ func (r *rollout) supply(ctx context.Context, one *deployment) (err error) {
 			return err
 		})
 	}
-	switch isOld := client.CodeOf(err) == pb.CodeUnsupported; { // the node runs an earlier release
-	case r.bundle != nil && (holder == "" || isOld):
+	if r.bundle != nil && holder == "" {
 		_, err = one.send(ctx, r.bundle())
-	case isOld:
-		return nil // the group may have the build
 	}
 	if err == nil {
 		r.mu.Lock()

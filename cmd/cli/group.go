@@ -145,7 +145,7 @@ type statusRow struct {
 	Eras     string                 `json:"eras,omitempty"`
 	Replicas []replicaRow           `json:"replicas"`
 	Problems []string               `json:"problems"`
-	// Health is nil if the node that answered runs an earlier release.
+	// Health is nil in the status of one replica.
 	Health *service.GroupHealth `json:"health,omitempty"`
 	Usage  service.Usage        `json:"usage,omitzero"`
 	States statesRow            `json:"states,omitzero"`
@@ -307,7 +307,7 @@ func (r *replicaRow) conditionText() string {
 }
 
 func (s *statusRow) printProblems(w io.Writer) {
-	if s.Health == nil || len(s.Health.Problems) == 0 { // a node of an early release sends only the texts
+	if s.Health == nil || len(s.Health.Problems) == 0 { // the status of one replica has only the texts
 		for _, text := range s.Problems {
 			fmt.Fprintf(w, "\nproblem: %s\n", display.Cell(text))
 		}

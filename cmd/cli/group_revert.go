@@ -99,7 +99,7 @@ type discardReport interface {
 
 func discardedState(r discardReport) string {
 	if r.GetKept() == "" {
-		return "The discarded state was NOT kept: " + cmp.Or(r.GetNotKept(), "a node runs an earlier release")
+		return "The discarded state was NOT kept: " + cmp.Or(r.GetNotKept(), "a node runs the previous release")
 	}
 	return fmt.Sprintf("The discarded state, up to command %d, is kept in %s", r.GetKeptNumber(), r.GetKept())
 }

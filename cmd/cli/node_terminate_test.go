@@ -15,7 +15,7 @@ import (
 
 func TestCommandsOfARollout(t *testing.T) {
 	addresses := strings.NewReplacer("WELL", judged{health: clusterOf(2, 0)}.serve(t), "ILL", judged{health: clusterOf(2, 2)}.serve(t),
-		"OLD", judged{earlier: true}.serve(t))
+		"NEW", judged{}.serve(t))
 	token := write(t, t.TempDir()+"/token", "right")
 	for _, c := range []struct {
 		line string
@@ -25,7 +25,7 @@ func TestCommandsOfARollout(t *testing.T) {
 		{"can-terminate n1 --addr WELL", 0, "n1 may be terminated"},
 		{"can-terminate n1 --addr ILL", 1, "group g000: it would lose its quorum"},
 		{"can-terminate n9 --addr WELL", 1, "does not list the node"},
-		{"can-terminate n1 --addr OLD", 1, "do not terminate n1"},
+		{"can-terminate n1 --addr NEW", 1, "do not terminate n1"},
 		{"can-terminate --addr WELL", 2, "needs NODE"},
 		{"can-terminate n1 --reserve 0 --addr WELL", 2, "expected 1s to"},
 		{"can-terminate n1 --release --wait --addr WELL", 2, "takes neither"},

@@ -92,10 +92,7 @@ func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
 		case code != pb.CodeUnavailable && ctx.Err() == nil:
 			return false, err
 		}
-		switch client.CodeOf(err) {
-		case pb.CodeNotFound:
-			return false, errors.New("the node runs a release without --for: leave it out")
-		case pb.CodeNotReady:
+		if client.CodeOf(err) == pb.CodeNotReady {
 			err = errors.New("not ready: " + err.Error())
 		}
 		return wait, err

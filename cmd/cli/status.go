@@ -14,8 +14,6 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/client"
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -70,9 +68,6 @@ func (t *target) clusterHealth(ctx context.Context) (service.ClusterHealth, erro
 
 func (t *target) askHealth(ctx context.Context) (h service.ClusterHealth, err error) {
 	body, err := t.get(ctx, t.addr, "/v1/health")
-	if client.CodeOf(err) == pb.CodeNotFound {
-		return h, fmt.Errorf("the node at %s runs a release without this command: choose an upgraded node with --addr, or use 'diarchy members' and 'diarchy group status GROUP'", t.addr)
-	}
 	if err == nil {
 		if err := json.Unmarshal(body, &h); err != nil {
 			return h, fmt.Errorf("the answer of %s is damaged: %w", t.addr, err)

@@ -31,7 +31,6 @@ type judged struct {
 	service.Service
 	health  service.ClusterHealth
 	unready map[service.Question][]string
-	earlier bool // it lacks the routes that earlier releases lack
 	// first has judgements that it gives once each, before the fixed one.
 	first chan service.ClusterHealth
 }
@@ -68,13 +67,7 @@ func (j judged) serve(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if j.earlier && (r.URL.Path == "/v1/health" || strings.HasPrefix(r.URL.Path, "/readyz/")) {
-			r = r.Clone(r.Context())
-			r.URL.Path = "/unknown"
-		}
-		s.ServeHTTP(w, r)
-	}))
+	web := httptest.NewUnstartedServer(s)
 	web.Config.Protocols = new(http.Protocols)
 	web.Config.Protocols.SetHTTP1(true)
 	web.Config.Protocols.SetUnencryptedHTTP2(true)
@@ -140,7 +133,6 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	addresses := strings.NewReplacer("DEAD", closedPort(t), "GONE", closedPort(t), "HANGS", hangs.Addr().String(),
 		"WELL", judged{health: clusterOf(2, 0)}.serve(t),
 		"ILL", judged{health: clusterOf(2, 1), unready: map[service.Question][]string{service.ForRestart: {"it is behind"}}}.serve(t),
-		"OLD", judged{earlier: true}.serve(t),
 		"NEW", judged{unready: map[service.Question][]string{service.ForAll: {"waiting for 3 nodes"}}}.serve(t))
 	t.Setenv("DIARCHY_TOKEN", "right")
 	t.Setenv("DIARCHY_ADDR", addresses.Replace("DEAD, WELL"))
@@ -157,9 +149,8 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	if out := check("status --addr ILL -o json", 1, `"well": false`); !json.Valid([]byte(out)) {
 		t.Errorf("not one JSON value: %s", out)
 	}
-	check("status --addr OLD", 1, "runs a release without this command")
 	check("status --addr NEW", 1, "has no cluster yet: waiting for 3 nodes")
-	check("status --addr OLD,NEW,DEAD,WELL", 0, "All is well")
+	check("status --addr NEW,DEAD,WELL", 0, "All is well")
 	check("status --addr WELL --addr ILL", 1, "1 problem") // the last one wins
 	check("status --addr HANGS,WELL", 0, "All is well")
 	check("kv put a b -g orders --addr HANGS,DEAD,WELL", 0, "")
@@ -177,7 +168,6 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	check("plugin list", 1, "On the node at WELL")
 	check("ready", 1, "DEAD: no connection")
 	check("ready --for everything", 2, "expected clients or restart")
-	check("ready --for restart --wait --addr OLD", 1, "a release without --for")
 	t.Setenv("DIARCHY_TOKEN", "") // a probe needs none
 	check("ready --for clients --addr WELL,ILL", 0, "ready")
 	check("ready --for restart --addr WELL,ILL", 1, "ILL: not ready: it is behind")

@@ -2,12 +2,10 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 
-	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/spf13/cobra"
 )
@@ -17,7 +15,7 @@ func upgradeCommand(io stdio) *cobra.Command {
 		Use: "upgrade", Short: "Follow an upgrade of the nodes to another release",
 		Long: "Follow an upgrade of the nodes to another release. Upgrade one node after the other.\n" +
 			"The nodes use a release's new formats once all of them can read them. Until then\n" +
-			"each node can go back to the earlier release. To upgrade a group's state machine,\n" +
+			"each node can go back to the previous release. To upgrade a group's state machine,\n" +
 			"use 'diarchy group upgrade'.",
 		Example: "  diarchy upgrade status",
 	}
@@ -33,20 +31,11 @@ func upgradeStatusCommand(stdio) *cobra.Command {
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
 			s, err := t.ReleaseStatus(ctx)
 			if err != nil {
-				return fromEarlierRelease(err)
+				return err
 			}
 			return printReleases(cmd, s)
 		}),
 	}
-}
-
-// fromEarlierRelease explains the error of a node whose release does not have the commands
-// of 'diarchy upgrade' yet.
-func fromEarlierRelease(err error) error {
-	if errors.Is(err, client.ErrUnsupported) {
-		return fmt.Errorf("the node runs a release without this command: choose an upgraded node with --addr; before the first one is upgraded, use 'diarchy group status' (%w)", err)
-	}
-	return err
 }
 
 // releaseRow is the row of one node in the output of 'diarchy upgrade status'.
@@ -71,7 +60,7 @@ func printReleases(cmd *cobra.Command, s *pb.ReleaseStatusResponse) error {
 	for _, n := range s.GetNodes() {
 		r := releaseRow{n.GetName(), n.GetId(), n.GetVersion(), n.GetReachable(), n.GetLevel(), notNil(n.GetNeededBy())}
 		value.Nodes = append(value.Nodes, r)
-		value.Newest = max(value.Newest, r.Level) // the node that has answered may run an earlier release
+		value.Newest = max(value.Newest, r.Level) // the node that has answered may run the previous release
 		stop, can := "yes", "up to "+strconv.Itoa(int(r.Level))
 		switch {
 		case !r.Reachable:
@@ -88,7 +77,7 @@ func printReleases(cmd *cobra.Command, s *pb.ReleaseStatusResponse) error {
 	if s.GetLevel() == value.Newest {
 		fmt.Fprintf(out, "\nThe cluster is at feature level %d, the newest.\n", s.GetLevel())
 	} else {
-		fmt.Fprintf(out, "\nThe cluster is at feature level %d of %d. Until it rises, nodes can go back to their earlier release.\n", s.GetLevel(), value.Newest)
+		fmt.Fprintf(out, "\nThe cluster is at feature level %d of %d. Until it rises, nodes can go back to the previous release.\n", s.GetLevel(), value.Newest)
 	}
 	for _, why := range s.GetHeld() {
 		fmt.Fprintf(out, "- %s\n", why)
@@ -103,12 +92,12 @@ func upgradeFinishCommand(stdio) *cobra.Command {
 	return &cobra.Command{
 		Use: "finish", Short: "Use the new release's formats from now on, if manual_upgrade is set",
 		Long: "Use the new release's formats from now on. This is only needed if a node is configured\n" +
-			"with manual_upgrade = true. Afterwards no node can go back to the earlier release.",
+			"with manual_upgrade = true. Afterwards no node can go back to the previous release.",
 		Example: "  diarchy upgrade finish",
 		Args:    exactly(),
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
 			if err := t.FinishUpgrade(ctx); err != nil {
-				return fromEarlierRelease(err)
+				return err
 			}
 			s, err := t.ReleaseStatus(ctx)
 			if err != nil {

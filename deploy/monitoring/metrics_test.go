@@ -47,10 +47,6 @@ func write(t *testing.T, cl *dev.Cluster, groups ...string) {
 	}
 }
 
-// outdated matches released metrics that break Prometheus' rules. They have been replaced, or come
-// from HashiCorp's libraries.
-var outdated = regexp.MustCompile(`^(diarchy_raft_wal$|raft_)`)
-
 // promised matches the metrics that every cluster has after a command. Most other metrics of
 // HashiCorp's libraries appear only after special events, such as an election.
 var promised = regexp.MustCompile(`^(diarchy_|raft_(apply$|commit|fsm_apply|fsm_enqueue|leader_dispatch|net_|replication_appendEntries_|rpc_appendEntries))`)
@@ -75,12 +71,7 @@ func testNames(t *testing.T, cl *dev.Cluster) {
 		for l := range f.labels {
 			lines = append(lines, name+" has the label "+l)
 		}
-		if use, deprecated := strings.CutPrefix(f.help, "Deprecated: use "); deprecated {
-			if use = regexp.MustCompile(`^\w+`).FindString(use); families[use] == nil && !strings.Contains(use, "NAME") {
-				t.Errorf("%s is to be replaced by %s, which does not exist", name, use)
-			}
-		}
-		if outdated.MatchString(name) {
+		if strings.HasPrefix(name, "raft_") { // HashiCorp's names break the rules
 			continue
 		}
 		problems, err := promlint.New(strings.NewReader(f.text.String())).Lint()

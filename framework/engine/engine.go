@@ -351,14 +351,6 @@ const WarningNoQuorum = "out of contact with a quorum"
 type Features struct {
 	// MemoryMode: the engine supports durability "memory".
 	MemoryMode bool
-	// LogRepair is not used.
-	//
-	// Deprecated: leave it unset.
-	LogRepair bool
-	// Leases is not used.
-	//
-	// Deprecated: leave it unset.
-	Leases bool
 	// DiskFaults: the engine obeys Config.DiskFaults.
 	DiskFaults bool
 	// CopiesData: the engine copies Proposal.Data, so the host may reuse that memory once

@@ -79,8 +79,8 @@ type Error struct {
 	// LeaderAddr is the leader's address for clients, if known.
 	LeaderAddr string
 	// Index is a command's number. With CodeResultGone, that is the command that was
-	// executed. With CodeKeyReused, it is the earlier command with that key, or 0 from a leader
-	// of an older release. With CodeCompacted, it is the oldest command that the log still has.
+	// executed. With CodeKeyReused, it is the earlier command with that key.
+	// With CodeCompacted, it is the oldest command that the log still has.
 	Index uint64
 	// RetryAfter is set if an overloaded group has rejected the request with CodeBusy. It is the least pause before a retry.
 	RetryAfter time.Duration

@@ -7,17 +7,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// RegisterMetrics registers the metrics of a replica: those of engine.Metrics, and the
-// engine's own. The metrics' names get the prefix diarchy_ and the engine's name, and their
-// labels get the group's ID. Without a registerer, RegisterMetrics does nothing. The result
-// "unregister" is never nil.
-func RegisterMetrics(c *engine.Config, engineName string, status func() engine.Status, own ...prometheus.Collector) (unregister func(), err error) {
-	if c.Metrics == nil {
+// RegisterMetrics registers the engine's own metrics of a replica. Their names get the prefix diarchy_ and the
+// engine's name, and their labels get the group's ID. Without a registerer, RegisterMetrics does nothing. The result
+// "unregister" is never nil. The function for the status is not called: the node exports the status of every engine.
+func RegisterMetrics(c *engine.Config, engineName string, _ func() engine.Status, own ...prometheus.Collector) (unregister func(), err error) {
+	if c.Metrics == nil || len(own) == 0 {
 		return func() {}, nil
 	}
 	labels := prometheus.Labels{"group_id": c.Group.ID.String()} // the node adds the group's name
 	reg := prometheus.WrapRegistererWith(labels, prometheus.WrapRegistererWithPrefix("diarchy_"+engineName+"_", c.Metrics))
-	m := &metrics{engine.NewMetrics("", nil), status, own}
+	m := &metrics{own}
 	if err := reg.Register(m); err != nil {
 		return func() {}, fmt.Errorf("register metrics of group %s: %w", c.Group.Name, err)
 	}
@@ -35,15 +34,10 @@ func Counter(name, help string, labels prometheus.Labels, read func() uint64) pr
 }
 
 // metrics is registered as one collector, so that its metrics appear and disappear together.
-type metrics struct {
-	common *engine.Metrics
-	status func() engine.Status
-	own    []prometheus.Collector
-}
+type metrics struct{ own []prometheus.Collector }
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	m.common.Describe(out)
 	for _, c := range m.own {
 		c.Describe(out)
 	}
@@ -51,8 +45,6 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
-	s := m.status()
-	m.common.Collect(out, &s)
 	for _, c := range m.own {
 		c.Collect(out)
 	}

@@ -35,7 +35,7 @@ func TestRegisterMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	alone := names()
-	if !slices.Contains(alone, "diarchy_mine_syncs_total") || !slices.Contains(alone, "diarchy_mine_leads") {
+	if !slices.Equal(alone, []string{"diarchy_mine_syncs_total"}) {
 		t.Errorf("the metrics are %v", alone)
 	}
 	if _, err := register(1); err == nil {

@@ -231,7 +231,7 @@ func readOperation(c *cursor) request {
 		c.fail(r.op.String() + " cannot stand in a transaction: use a guard on the revision")
 	case OpTxn, OpList:
 		c.fail(r.op.String() + " cannot stand in a transaction")
-	default: // also the codes that earlier releases do not know, because all replicas must give the same answer
+	default: // also the newer codes, because old logs must replay to the same answer
 		c.fail(unknownCode(byte(r.op)))
 	}
 	return r

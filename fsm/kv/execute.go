@@ -42,7 +42,7 @@ func (m *Machine) execute(e *fsm.Entry, out []byte) (_ []byte, refusal string) {
 	x := &m.exec
 	x.caller = e.Caller.ID
 	if len(e.Data) > 0 {
-		// Give the same answer as earlier releases, which do not know these codes. No command has a
+		// Give the answer that these codes have got in old logs. No command has a
 		// caller while one of them may be a replica.
 		if op := Op(e.Data[0]); op == OpWatch || x.caller == 0 && (op == OpPutInSession || op == OpLock) {
 			return out, "kv: " + unknownCode(byte(op))

@@ -47,7 +47,7 @@ func (m *Machine) transact(out []byte) ([]byte, string) {
 // without the report (see IsReportTooLarge). If all conditions held, there is no report to leave
 // out. The refusal says so if the group's limit is below the default, because then even the answers
 // to writes can exceed the limit. With the default limit, which groups of feature level 1 always
-// have, the refusal keeps the text of earlier releases.
+// have, the refusal keeps the text that it has in old logs.
 func (m *Machine) tooLarge(held bool) string {
 	if held && m.limits.txn < answerBytesMax {
 		return fmt.Sprintf("kv: all conditions held, but "+answerTooLarge+" %d bytes (see limits.result_bytes)", m.limits.txn)

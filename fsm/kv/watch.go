@@ -52,8 +52,8 @@ func (r *request) watch() *Watch {
 }
 
 // WatchSince returns the query of a watch that yields no change from before a time, in Unix nanoseconds. If the watch
-// would miss such a change, it gets ErrCompacted. The result is nil if the argument is no query of a watch. Machines of
-// earlier releases refuse the result.
+// would miss such a change, it gets ErrCompacted. The result is nil if the argument is no query of a watch. Plugins that were built
+// with an older library refuse the result.
 func WatchSince(query []byte, since int64) []byte {
 	var r request
 	if len(query) == 0 || Op(query[0]) != OpWatch || r.decode(query, nil, 0) != "" {
@@ -69,7 +69,7 @@ func (w *Watch) Prefix() string { return w.prefix }
 func (w *Watch) KeysOnly() bool { return w.keysOnly }
 
 // Limit asks for answers of at most the given size, or of one change if that is longer. 0 stands for
-// the group's limit. Machines of earlier releases refuse a query with a limit.
+// the group's limit. Plugins that were built with an older library refuse a query with a limit.
 func (w *Watch) Limit(bytes int) { w.limit = max(bytes, 0) }
 
 // Skip tells the watch that none of its keys has changed from its position up to the command with the

@@ -37,11 +37,6 @@ type Config struct {
 	PinBytes       int // the log that is kept for a replica that catches up may have twice the snapshot's size, plus this (D26)
 	ApplyMax       int // largest number of entries in one Output.Apply
 
-	// PinOpsMax is not used.
-	//
-	// Deprecated: a number of ops bounds neither disk nor memory. See PinBytes.
-	PinOpsMax int
-
 	// LargeCommit is a number of commands. A primary that commits so many at once tells the backups
 	// immediately. They learn of other commits from the next Prepare or heartbeat. 0: no commit is large.
 	LargeCommit int

@@ -425,11 +425,6 @@ func (r *Replica) countAcks() {
 	}
 }
 
-// CanWait reports whether the caller may delay a message of Output.Send, which is never so.
-//
-// Deprecated: send every message at once.
-func (r *Replica) CanWait(*Message) bool { return false }
-
 // learnCommit raises r.commit to the value that the primary sent, even beyond this
 // replica's head.
 func (r *Replica) learnCommit(op Op) {

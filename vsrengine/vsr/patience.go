@@ -9,7 +9,7 @@ package vsr
 // owner's clock may be coarse. So it waits at least Config.BlurTicks longer.
 //
 // The primary measures the round trip to each member with its heartbeats, and tells the member the result
-// in the next ones. Earlier releases neither send nor read it.
+// in the next ones.
 
 // roundTrip is a primary's measurement of the round trip to a peer.
 type roundTrip struct {

@@ -78,8 +78,8 @@ func (s *Server) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.
 	}
 	reply, err := replyWith(s, first.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
 		id, r := engine.UUID(first.Group), &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
-		if id == s.cfg.Identity.SystemID() { // only nodes of earlier releases forward this request
-			return reportReply(s.cfg.RestoreCatalogue(stream.Context(), r, service.RestoreOptions{}))
+		if id == s.cfg.Identity.SystemID() {
+			return nil, engine.ErrInvalid.Because("a restore of the system group is not forwarded: it would replace the catalogue")
 		}
 		o := service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion, FromGroup: first.FromGroup, AcceptLoss: first.AcceptLoss}
 		return reportReply(s.cfg.Rollout.Restore(stream.Context(), id, g, r, o))

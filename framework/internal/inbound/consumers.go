@@ -16,7 +16,7 @@ import (
 type ConsumerRequest struct {
 	Change *service.ConsumerChange `json:"change,omitempty"`
 	Fetch  *service.Fetch          `json:"fetch,omitempty"`
-	// Counts asks for the number of events that a skip drops, in place of the list. Earlier releases respond with null.
+	// Counts asks for the number of events that a skip drops, in place of the list.
 	Counts bool `json:"counts,omitempty"`
 }
 

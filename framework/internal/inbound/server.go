@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -26,7 +25,6 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/node/peerpb"
 	"github.com/diarchy/diarchy/internal/node/replica"
 	grpcpeer "google.golang.org/grpc/peer"
@@ -55,8 +53,6 @@ type Config struct {
 	Followers    *followers.Tracker
 
 	Downtime *placer.Downtime
-	// RestoreCatalogue restores a backup of the system group.
-	RestoreCatalogue func(context.Context, io.Reader, service.RestoreOptions) (service.SnapshotReport, error)
 
 	Running context.Context // ends when the node begins to close
 	Serving context.Context // ends when every replica is closed; until then, accepted requests get their responses

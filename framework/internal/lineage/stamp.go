@@ -43,7 +43,7 @@ func (s stamp) encode() []byte {
 	return b
 }
 
-// decodeStamp takes no bytes for the stamp of a node that has no past, such as one of an earlier release.
+// decodeStamp takes no bytes for the stamp of a node that has no past, as below level.Lineage.
 func decodeStamp(b []byte) (stamp, error) {
 	if len(b) == 0 {
 		return stamp{}, nil

@@ -11,7 +11,7 @@
 // It only measures and acts: health.Links has the rules. A link that carries nothing is the engines' matter.
 //
 // Invariants:
-//   - a probe that fails proves nothing, so a node of an earlier release is never a reason to give way, nor a successor;
+//   - a probe that fails proves nothing, so its node is neither a reason to give way nor a successor;
 //   - a node takes a hold over from another but never lengthens it, so every hold ends.
 //
 // Read monitor.go first. commits.go has step 1, probe.go the calls between nodes, and giveway.go step 4.

@@ -46,7 +46,7 @@ func TestProbesFindTheRateAndSpareNarrowLinks(t *testing.T) {
 
 func TestFailedProbeProvesNothing(t *testing.T) {
 	for name, send := range map[string]sender{
-		"an earlier release": func(context.Context, int) error { return errors.ErrUnsupported },
+		"an unknown method": func(context.Context, int) error { return errors.ErrUnsupported },
 		"a node that is cut off": func(ctx context.Context, _ int) error {
 			<-ctx.Done()
 			return ctx.Err()

@@ -79,14 +79,6 @@ func fetch[Q any](ctx context.Context, from *Peer, call fetchCall[Q], q Q, w *Ar
 	}
 }
 
-// SendBackup sends an archive to the leader. If onlyEmpty is true, the leader refuses the
-// restore of a group that has data.
-//
-// Deprecated: use SendRestore.
-func (p *Peer) SendBackup(ctx context.Context, group engine.UUID, r io.Reader, onlyEmpty bool) (rep service.SnapshotReport, err error) {
-	return p.SendRestore(ctx, group, r, service.RestoreOptions{OnlyEmpty: onlyEmpty})
-}
-
 // SendRestore sends an archive to the leader, which restores it.
 func (p *Peer) SendRestore(ctx context.Context, group engine.UUID, r io.Reader, o service.RestoreOptions) (rep service.SnapshotReport, err error) {
 	ctx, sent := WatchSent(ctx)
@@ -136,13 +128,6 @@ func (p *Peer) TailGroup(ctx context.Context, group engine.UUID, from uint64, ea
 			}
 		}
 	}
-}
-
-// UpgradeGroup asks the peer, which leads the group, to upgrade its machine.
-//
-// Deprecated: use UpgradeGroupWith.
-func (p *Peer) UpgradeGroup(ctx context.Context, group engine.UUID, machine string) (rep service.UpgradeReport, err error) {
-	return p.UpgradeGroupWith(ctx, group, machine, service.UpgradeOptions{})
 }
 
 // UpgradeGroupWith asks the peer, which leads the group, to upgrade its machine.

@@ -4,23 +4,19 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"github.com/diarchy/diarchy/internal/node/peerpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // readStream forwards reads to one node, in batches on one stream. A call of its own for each
 // read would cost several times as much CPU time.
 type readStream struct {
 	link[*peerpb.QueryRequest, *peerpb.QueryReply, peerpb.QueryBatch, peerpb.QueryReplies]
-	batch   []*peerpb.QueryRequest    // the message that pack fills
-	retryAt atomic.Pointer[time.Time] // when to try the stream again if the node is of an older release
+	batch []*peerpb.QueryRequest // the message that pack fills
 }
 
 const (
@@ -34,9 +30,6 @@ const (
 	streamReads = 4096
 	// streamReadBytes is the same limit for the bytes of their queries.
 	streamReadBytes = 16 << 20
-	// retryStreamAfter is how long reads use single calls after the node has turned out to be of an
-	// older release.
-	retryStreamAfter = time.Minute
 )
 
 // errOwnCall means that a read cannot use the stream.
@@ -61,7 +54,7 @@ func newReadStream(ps *Pool, p *Peer) *readStream {
 
 // ask forwards a read and waits for its answer. It returns errOwnCall if the read cannot use the stream.
 func (s *readStream) ask(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
-	if at := s.retryAt.Load(); len(q.Data) > streamQueryBytes || at != nil && time.Now().Before(*at) {
+	if len(q.Data) > streamQueryBytes {
 		return nil, errOwnCall
 	}
 	reply, err := s.mux.TryDo(ctx, q)
@@ -102,12 +95,8 @@ func (s *readStream) unpack(m *peerpb.QueryReplies) {
 // lost returns the error of reads whose stream broke. Reads change nothing, so their callers may ask
 // again.
 func (s *readStream) lost(why error) error {
-	switch {
-	case s.ps.ctx.Err() != nil:
+	if s.ps.ctx.Err() != nil {
 		return errClosing
-	case status.Code(why) == codes.Unimplemented:
-		s.retryAt.Store(new(time.Now().Add(retryStreamAfter)))
-		return errOwnCall
 	}
 	return CallError(s.ps.name(s.node), why, false, false)
 }

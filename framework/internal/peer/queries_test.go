@@ -136,25 +136,6 @@ func TestReadsFailWhenTheNodeCloses(t *testing.T) {
 	}
 }
 
-// olderNode is a node of a release that has no method Queries.
-type olderNode struct{ *laneRig }
-
-func (olderNode) Query(_ context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
-	return &peerpb.QueryReply{Value: q.Data}, nil
-}
-
-func TestReadsAreForwardedToAnOlderRelease(t *testing.T) {
-	r := newRig(t, Limits{Ops: 10, Bytes: 1000}, func(l *laneRig) peerpb.PeerServer { return olderNode{l} })
-	for _, text := range []string{"a", "b"} {
-		if got := <-r.ask(context.Background(), query(text)); got.err != nil || string(got.a.Value) != text {
-			t.Fatalf("%+v", got)
-		}
-	}
-	if p, err := r.peers.Get(node(2)); err != nil || p.reads.retryAt.Load() == nil {
-		t.Fatalf("the second read tried the missing method again (%v)", err)
-	}
-}
-
 // busyNode answers a read that arrives as a call of its own. It does not answer reads that arrive
 // on the stream that all reads share (readStream).
 type busyNode struct{ *queryRig }

@@ -29,7 +29,7 @@ type facts struct {
 func Examine(s *catalogue.State, g *catalogue.Group, reports health.Reports) plan.Group {
 	maps.DeleteFunc(reports, func(_ engine.NodeID, r health.Report) bool { return r.Incarnation != g.Incarnation })
 	status := health.Group(s, g, reports)
-	return plan.Group{State: s, Group: g, Status: &status, EarlierLeader: reports.Best().Followers == nil}
+	return plan.Group{State: s, Group: g, Status: &status}
 }
 
 func newFacts(s *catalogue.State, groups []*catalogue.Group, answers health.Survey, candidates []engine.NodeID, p past) *facts {

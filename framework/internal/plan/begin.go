@@ -19,9 +19,6 @@ type Group struct {
 	State *catalogue.State
 	*catalogue.Group
 	Status *service.GroupStatus
-	// EarlierLeader: the leader runs an earlier release. It cannot tell a new replica on raft where the
-	// log ends, so that stays impaired, and a move must rely on the leader's own check of a promotion.
-	EarlierLeader bool
 }
 
 func (g Group) isMember(id engine.NodeID) bool {
@@ -233,17 +230,6 @@ func NextToDrain(groups []Group, evacuate func(Group) (*catalogue.Move, error)) 
 		}
 	}
 	return next, err
-}
-
-// Prefer returns the candidates that are good, unless all of those have a replica already.
-//
-// Deprecated: the node ranks its candidates itself.
-func (g Group) Prefer(candidates []engine.NodeID, isGood func(engine.NodeID) bool) []engine.NodeID {
-	good := slices.DeleteFunc(slices.Clone(candidates), func(id engine.NodeID) bool { return !isGood(id) || g.has(id) })
-	if len(good) == 0 {
-		return candidates
-	}
-	return good
 }
 
 // Repair chooses what the cluster does for a group without being asked: the move under way, or one

@@ -78,7 +78,7 @@ func (g Group) next(m *catalogue.Move, a Attempt) Step {
 		return g.await(fresh)
 	case m.From == "", m.InPlace() && g.isVoter(m.To):
 		return Step{Stage: catalogue.Finished}
-	case !fresh.Condition.Works() && !m.Force && !(g.EarlierLeader && fresh.Condition == service.Impaired):
+	case !fresh.Condition.Works() && !m.Force:
 		return g.await(fresh)
 	case !g.isVoter(m.To) && (m.Vote || g.isVoter(m.From)):
 		if a.Full && g.isVoter(m.From) {

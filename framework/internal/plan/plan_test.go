@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -203,15 +202,6 @@ func TestNextToDrain(t *testing.T) {
 		g, err := NextToDrain(groups, func(g Group) (*move, error) { return g.Evacuate("c", ids("d"), false) })
 		if got := g.Name + " " + choice(nil, err); got != want {
 			t.Errorf("%q, expected %q", got, want)
-		}
-	}
-}
-
-func TestPrefer(t *testing.T) {
-	for good, want := range map[string]string{"ae": "e", "de": "de", "ab": "abcde", "": "abcde"} {
-		got := draw("Lvv").Prefer(ids("abcde"), func(id engine.NodeID) bool { return slices.Contains(ids(good), id) })
-		if !slices.Equal(got, ids(want)) {
-			t.Errorf("with %q good: %v, expected %q", good, got, want)
 		}
 	}
 }

@@ -66,8 +66,8 @@ func (rc *Reconciler) announceRecovery(ctx context.Context, r *supervisor.Replic
 }
 
 // announceGroup adds a running group to a catalogue that has lost it. That happens when the
-// system group is recovered without its last commands, or when an earlier release has replaced
-// the catalogue by a backup. Only the group's leader does this. The new entry must have the same
+// system group is recovered without its last commands, or in old data, where a restore could replace
+// the catalogue. Only the group's leader does this. The new entry must have the same
 // members and feature level as the group, because the nodes change a group that differs from its
 // entry. If such an entry is impossible, announceGroup only logs a warning.
 func (rc *Reconciler) announceGroup(ctx context.Context, v *view.View, r *supervisor.Replica) {

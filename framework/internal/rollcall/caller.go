@@ -17,8 +17,6 @@ import (
 	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/node/peerpb"
 	"github.com/diarchy/diarchy/internal/node/replica"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // Config is what a Caller needs of its node.
@@ -242,7 +240,7 @@ func (rc *Caller) greet(ctx context.Context, id engine.NodeID) reply {
 		if rc.cfg.Gossip.Gone(id) { // so that to stop a node ends a recovery that was a mistake
 			rc.recovered.forget(func(other engine.NodeID) bool { return other == id })
 		}
-		return reply{from: id, answered: status.Code(err) == codes.Unimplemented} // an earlier release
+		return reply{from: id}
 	}
 	clock := &reading{asked: time.Unix(0, own.ClockNs), theirs: time.Unix(0, theirs.ClockNs), answered: rc.cfg.Now()}
 	return reply{from: id, answered: rc.hear(id, theirs) == nil, clock: clock}

@@ -188,7 +188,7 @@ func (co *Coordinator) Resolve(ctx context.Context, id engine.UUID, g *replica.G
 const expectTimeoutMin = 10 * time.Second
 
 // expectUpgrade lets all members start a version that has passed its trials, while commands still go on. That is less work
-// than the trials, whose time it gets. A member that fails, or has an earlier release, starts the version in the pause.
+// than the trials, whose time it gets. A member that fails starts the version in the pause.
 func (co *Coordinator) expectUpgrade(ctx context.Context, id engine.UUID, g *replica.Group, t replica.Trial, trials time.Duration) {
 	if !t.MayTakeOver(g) {
 		return

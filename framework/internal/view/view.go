@@ -92,7 +92,7 @@ func (v *View) CheckDeployed(group, machine string) error {
 }
 
 // KeepLimits fills in the limits that a spec leaves out from the existing group, as far as those may differ from the
-// defaults: an operator may have changed them, and earlier releases had another default for result_bytes.
+// defaults: an operator may have changed them, and old data has another default for result_bytes.
 func (v *View) KeepLimits(spec service.GroupSpec) service.GroupSpec {
 	g, l := v.ByName[spec.Name], &spec.Limits
 	if g == nil {

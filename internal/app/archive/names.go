@@ -148,7 +148,7 @@ type program struct {
 }
 
 // A note says that the states before a position make poor restores: there the group's state was replaced, or a new
-// build has taken over. It outlasts the leader that knows of this. Earlier releases ignore it.
+// build has taken over. It outlasts the leader that knows of this.
 type note struct {
 	at engine.Position
 	// build executes the log from there on.

@@ -175,7 +175,7 @@ func (s *shipper) fail(err error) {
 	s.complain(s.group.Identity().Name, err)
 }
 
-// follow reports the lag in place of a leader that says nothing: its node may have no continuous backup, or an older release.
+// follow reports the lag in place of a leader that says nothing: its node may have no continuous backup.
 func (s *shipper) follow(ctx context.Context) {
 	var told *replica.Behind
 	if !s.feed.Backlog(s.heard.Through, 0).Any || ctx.Err() != nil {

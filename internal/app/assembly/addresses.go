@@ -15,7 +15,7 @@ import (
 
 const (
 	// addressesFile has the addresses that a node with wildcard ports has advertised. With them it starts
-	// again after its server has gained another address. Earlier releases ignore the file.
+	// again after its server has gained another address.
 	addressesFile = "addresses.json"
 	// addressesEvery is how often a running node looks for addresses that its server has gained.
 	addressesEvery = 10 * time.Second

@@ -38,7 +38,7 @@ import (
 // A backup without SHA256SUMS is incomplete.
 const (
 	format = 1
-	// formatPrograms is that of a backup with programs. Earlier releases can read all others.
+	// formatPrograms is that of a backup with programs.
 	formatPrograms = 2
 	programPrefix  = "programs/"
 	contentsFile   = "backup.json"

@@ -18,8 +18,8 @@ import (
 )
 
 // A scheduled backup counts once it has been loaded. Each group's archive is tried before it is encrypted, and the
-// outcome is stored beside the backup, in the name of a small file: its mark. So a listing shows it without a key, the
-// next leader finds it, and earlier releases see the backups as before.
+// outcome is stored beside the backup, in the name of a small file: its mark. So a listing shows it without a key, and the
+// next leader finds it.
 //
 //	diarchy-20261220T030000Z-1a2b3c4d.backup.loaded
 //

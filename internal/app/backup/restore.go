@@ -381,7 +381,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (at service.To
 // creates each missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
 	r.deployMissing(ctx)
-	// The new groups refuse commands until they are loaded. Nodes of earlier releases do that only with OnlyEmpty.
+	// The new groups refuse commands until they are loaded. The previous release does that only with OnlyEmpty.
 	rep, err := r.load(ctx, service.SystemGroup, archive, true)
 	if errors.Is(err, engine.ErrConflict) {
 		r.refused = err

@@ -10,7 +10,7 @@ import (
 
 // dataDirIn chooses the data directory if the environment overrides that of the files. The
 // container image names the root of its volume in this way, and a file may name a directory in that
-// root. Data stays where it is, so that earlier releases find it too. A new node takes the file's
+// root. Existing data stays where it is. A new node takes the file's
 // directory only if it must refuse the root, because everyone may write to that.
 func dataDirIn(root, ofFiles string) string {
 	if !isIn(root, ofFiles) || config.MayHoldNode(root) {

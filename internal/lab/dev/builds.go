@@ -30,7 +30,7 @@ func OpenBuilds(home string) (*Builds, error) {
 	if err := os.MkdirAll(b.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the directory for the plugin's builds: %w", err)
 	}
-	// Earlier releases kept one program there, and labelled it NAME.
+	// Old data has one program there, with the label NAME.
 	if old, _ := os.ReadDir(filepath.Join(home, "plugin")); len(old) == 1 && !b.Has(old[0].Name()) {
 		if err := os.Rename(filepath.Join(home, "plugin"), filepath.Join(b.dir, old[0].Name())); err != nil {
 			return nil, fmt.Errorf("keep the plugin's last build: %w", err)

@@ -107,7 +107,7 @@ func AllRunning(replicas int) func(*pb.GroupStatusResponse) error {
 				return fmt.Errorf("the replica of group %s on %s is not reachable", group, r.GetName())
 			case r.GetMachine().GetState() != "running":
 				return fmt.Errorf("the machine of group %s on %s is %s: %s", group, r.GetName(), r.GetMachine().GetState(), r.GetMachine().GetError())
-			case !slices.Contains([]string{"", "fit", "capturing", "disk slow", "machine slow"}, r.GetCondition()): // earlier releases give none
+			case !slices.Contains([]string{"fit", "capturing", "disk slow", "machine slow"}, r.GetCondition()):
 				return fmt.Errorf("the replica of group %s on %s does not work: %s", group, r.GetName(), r.GetCondition())
 			case r.GetApplied() < r.GetCommit() || r.GetLeader() != s.GetLeader():
 				return fmt.Errorf("the replica of group %s on %s is still behind", group, r.GetName())

@@ -22,7 +22,7 @@ func (s *State) changeAccess(c Command) error {
 	}
 	g := *c.Grant
 	if s.FeatureLevel() < level.GrantSettings {
-		g.Owner, g.RateLimit = "", nil // as earlier releases do, which do not know these fields
+		g.Owner, g.RateLimit = "", nil // old logs must replay without these fields
 	}
 	if s.FeatureLevel() < level.HistoryRight {
 		g.Since = 0 // likewise
@@ -55,7 +55,7 @@ func (s *State) changeAccess(c Command) error {
 	return nil
 }
 
-// isValidGrant decides as the earlier releases do that may share the log.
+// isValidGrant decides by the feature level, so that old logs replay to the same results.
 func (s *State) isValidGrant(g *service.Grant) bool {
 	if s.FeatureLevel() < level.NarrowRights && slices.ContainsFunc(g.Rules, service.AccessRule.IsNarrow) {
 		return false

@@ -232,7 +232,7 @@ func (s *State) register(c Command) error {
 	n.Former, n.Draining, n.Site = "", false, s.siteOfZone(n.Zone)
 	n.SmallSystem = n.SmallSystem && s.FeatureLevel() >= level.Rebalancing
 	if s.FeatureLevel() < level.PartialEngines && n.Compiled != nil {
-		n.Compiled.Partial = nil // as on the replicas of earlier releases
+		n.Compiled.Partial = nil // old logs must replay without it
 	}
 	if s.FeatureLevel() < level.Compiled || n.Compiled != nil && !n.Compiled.fits() {
 		n.Compiled = nil
@@ -299,7 +299,7 @@ func (s *State) create(c Command) (any, error) {
 	}
 	spec := c.Spec.WithDefaults()
 	if s.FeatureLevel() < level.Quotas {
-		spec.Quota = 0 // as on the replicas of earlier releases, which do not know the field
+		spec.Quota = 0 // old logs must replay without it
 	}
 	if spec.OnCrash = spec.OnCrash.Stored(); s.FeatureLevel() < level.Skips {
 		spec.OnCrash = "" // likewise

@@ -104,8 +104,8 @@ func (s snapshot) WriteTo(w io.Writer) (int64, error) {
 
 func (snapshot) Release() {}
 
-// KeepLevel sets the lowest feature level that a restored state may have. Earlier releases could
-// replace the catalogue by a backup, and their log entries may still be in the log. Such a backup
+// KeepLevel sets the lowest feature level that a restored state may have. Old logs
+// may have entries that replace the catalogue by a backup. Such a backup
 // may be from before the cluster reached this level, but a cluster's level must never fall.
 func (c *Machine) KeepLevel(l int) { c.least = l }
 

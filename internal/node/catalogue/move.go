@@ -92,7 +92,7 @@ func (s *State) applyMove(g *Group, c Command) error {
 
 func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 	if s.FeatureLevel() < level.Rebalancing {
-		m.Second, m.Planned, m.Auto, m.Ties, m.Sites = "", false, false, false, false // as on the replicas of earlier releases
+		m.Second, m.Planned, m.Auto, m.Ties, m.Sites = "", false, false, false, false // old logs must replay without them
 	}
 	switch {
 	case g.Move != nil && g.Move.ID == m.ID:

@@ -68,7 +68,7 @@ func SameButVersion(a, b string) bool {
 	return a == b
 }
 
-// limitsText leaves out what earlier releases do not know, because replicas compare the errors that have it.
+// limitsText leaves out the newer limits, because old logs must replay to the same errors.
 func limitsText(l service.Limits) string {
 	return strings.Replace(fmt.Sprintf("%+v", l), " Keys:0 KeySeconds:0 BacklogBytes:0", "", 1)
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
@@ -58,7 +57,7 @@ func unscheduledProblems(s *catalogue.State, sv Survey) []service.Problem {
 		info := sv[n.ID].Info
 		wanted = wanted || info.HasBackups
 		isSystem := func(g catalogue.Group) bool { return g.System && slices.Contains(g.Placed, n.ID) }
-		if !info.HasBackups && info.Level >= level.Sites && slices.ContainsFunc(s.Groups, isSystem) { // earlier releases do not tell
+		if !info.HasBackups && info.Level > 0 && slices.ContainsFunc(s.Groups, isSystem) { // without a level, it has never answered
 			lacking = append(lacking, n.Name)
 		}
 	}

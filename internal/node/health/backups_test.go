@@ -8,7 +8,7 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// A picture has a letter for each node: it has a schedule, has none, or is of an earlier release. The first three have the system group.
+// A picture has a letter for each node: it has a schedule, has none, or has never answered (e). The first three have the system group.
 func TestANodeThatMayLeadWithoutAScheduleIsNamed(t *testing.T) {
 	for picture, want := range map[string]string{"-----": "", "sss--": "", "seess": "", "s--ss": "n2 or n3", "e-e-s": "n2"} {
 		s := state(3)
@@ -17,7 +17,7 @@ func TestANodeThatMayLeadWithoutAScheduleIsNamed(t *testing.T) {
 		for i, letter := range picture {
 			a := sv[nodeAt(i)]
 			if a.Info.HasBackups, a.Info.Level = letter == 's', level.Max; letter == 'e' {
-				a.Info.Level = level.Sites - 1
+				a.Info.Level = 0
 			}
 			sv[nodeAt(i)] = a
 		}

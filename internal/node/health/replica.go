@@ -32,7 +32,7 @@ type Report struct {
 	New bool `json:"new,omitempty"`
 	// Unused is engine.Status.Unused.
 	Unused bool `json:"unused,omitempty"`
-	// The other fields are set by a leader. Earlier releases send no Followers.
+	// The other fields are set by a leader.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`
 	// FileBytes is the size of its log and snapshots, if its machine does not count its size; 0 if that is not known.

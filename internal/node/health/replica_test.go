@@ -61,7 +61,7 @@ func TestReplica(t *testing.T) {
 		{"no leader to tell", late, func(_ *status, l *Report) { l.Status.Role = engine.RoleFollower.String() }, service.Fit},
 		{"late machine", Follower{}, func(s *status, _ *Report) { s.Machine.CatchUp = time.Minute }, service.Behind},
 		{"all machines late", Follower{}, func(s *status, l *Report) { s.Machine.CatchUp, l.Status.Machine.CatchUp = time.Minute, time.Minute }, service.Fit},
-		{"leader of an earlier release", Follower{}, func(s *status, l *Report) { l.Followers, l.Status.Time, s.Time = nil, now, now.Add(-time.Minute) }, service.Behind},
+		{"not measured by the leader", Follower{}, func(s *status, l *Report) { l.Followers, l.Status.Time, s.Time = nil, now, now.Add(-time.Minute) }, service.Behind},
 		{"slow machine", Follower{}, func(s *status, _ *Report) { s.Machine.State = "slow" }, service.MachineSlow},
 		{"dead machine", Follower{}, func(s *status, _ *Report) { s.Machine.State, s.Disk.Sync = "down", SlowSync }, service.MachineDown},
 		{"slow disk", Follower{}, func(s *status, _ *Report) { s.Disk.Sync = SlowSync }, service.DiskSlow},

@@ -112,14 +112,3 @@ func Uncovered(members, spare Spread) (zones []string) {
 	}
 	return zones
 }
-
-// Lacks returns how many voters a small system group should get, of so many spare nodes. Two voters stop with the
-// loss of either, which is worse than one. So it gets all that it lacks, or none.
-//
-// Deprecated: use [catalogue.State.VotesToGain], which is for all groups.
-func Lacks(voters, spareNodes int) int {
-	if lacks := catalogue.SystemVoters - voters; lacks > 0 && lacks <= spareNodes {
-		return lacks
-	}
-	return 0
-}

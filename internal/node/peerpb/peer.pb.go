@@ -79,8 +79,7 @@ type ProgramRequest struct {
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// In TakeProgram: also find out whether it starts.
 	Try bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
-	// In TakeProgram: the node has taken it before, and is asked whether it still allows its key. Earlier releases take it
-	// again, which checks that too.
+	// In TakeProgram: the node has taken it before, and is asked whether it still allows its key.
 	Confirm       bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -805,7 +804,7 @@ func (x *Error) GetLastEvent() string {
 type Ops struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ops   []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
-	// The refs of earlier ops for which nobody waits any more. Earlier releases ignore them.
+	// The refs of earlier ops for which nobody waits any more.
 	Abandoned     []uint64 `protobuf:"varint,2,rep,packed,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1047,7 +1046,7 @@ type Outcome struct {
 	Duplicate bool                   `protobuf:"varint,7,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// How long the stages of the command took: see service.Stages.
 	StagesNs []int64 `protobuf:"varint,8,rep,packed,name=stages_ns,json=stagesNs,proto3" json:"stages_ns,omitempty"`
-	// See service.Pause. Earlier releases leave both empty.
+	// See service.Pause.
 	PauseCause    string `protobuf:"bytes,9,opt,name=pause_cause,json=pauseCause,proto3" json:"pause_cause,omitempty"`
 	PauseNs       int64  `protobuf:"varint,10,opt,name=pause_ns,json=pauseNs,proto3" json:"pause_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1166,12 +1165,12 @@ type QueryRequest struct {
 	// Only in Queries: nobody waits for the read with this ref any more. No other
 	// field is set.
 	Cancel bool `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	// The longest answer that the sender has room for; 0 for any. Earlier releases ignore it.
+	// The longest answer that the sender has room for; 0 for any.
 	AnswerBytes uint32 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
-	// As in Op. Earlier releases ignore both.
+	// As in Op.
 	TimeoutNs int64  `protobuf:"varint,9,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	Client    uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
-	// See service.ReadQuery. Earlier releases ignore it.
+	// See service.ReadQuery.
 	PositionOnly  bool `protobuf:"varint,11,opt,name=position_only,json=positionOnly,proto3" json:"position_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1979,14 +1978,13 @@ func (x *DeliveredEvent) GetOversized() bool {
 }
 
 type CallsRequest struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Group   []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Session []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	Owner   uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`
-	History []byte                 `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"`
-	Numbers []uint64               `protobuf:"varint,5,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
-	// Earlier releases ignore no_wait, and wait until the request's deadline.
-	NoWait        bool `protobuf:"varint,6,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	History       []byte                 `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"`
+	Numbers       []uint64               `protobuf:"varint,5,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	NoWait        bool                   `protobuf:"varint,6,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2502,7 +2500,7 @@ type StatusRequest struct {
 	// The groups asked for; none asks for the node alone.
 	Groups [][]byte `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// For each of the groups, the position that the sender has applied as its leader. It is empty in other
-	// requests, and from earlier releases.
+	// requests.
 	LeaderApplied []uint64 `protobuf:"varint,2,rep,packed,name=leader_applied,json=leaderApplied,proto3" json:"leader_applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3462,7 +3460,7 @@ type RevertRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Group  []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	DryRun bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// See service.RevertOptions. Earlier releases ignore these.
+	// See service.RevertOptions. The previous release ignores accept_loss.
 	FromMachine   string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
 	AcceptLoss    bool   `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -82,7 +82,6 @@ type PeerClient interface {
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryReply, error)
 	// Queries carries forwarded reads in batches, many in flight. Each is answered
 	// by exactly one QueryReply with its ref, in any order, unless the stream breaks.
-	// Older releases do not have this method.
 	Queries(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[QueryBatch, QueryReplies], error)
 	// Session opens or closes a session.
 	Session(ctx context.Context, in *SessionRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -91,7 +90,7 @@ type PeerClient interface {
 	// WaitIndex waits on this node's replica.
 	WaitIndex(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitReply, error)
 	// Events and AwaitCalls wait on this node's replica. GiveUp and KeepAlive are for
-	// the leader. Older releases do not have these methods.
+	// the leader.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsReply, error)
 	AwaitCalls(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
 	GiveUp(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
@@ -108,7 +107,7 @@ type PeerClient interface {
 	Member(ctx context.Context, in *MemberRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Upgrade changes a group's machine, on the leader.
 	Upgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
-	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
+	// TryUpgrade is its dry run.
 	TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// Revert returns a group to the machine and the state from before its last upgrade, on the leader.
 	Revert(ctx context.Context, in *RevertRequest, opts ...grpc.CallOption) (*ReportReply, error)
@@ -137,8 +136,7 @@ type PeerClient interface {
 	Payload(ctx context.Context, in *PayloadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Stage makes this node fetch a staged backup from the caller.
 	Stage(ctx context.Context, in *StageRequest, opts ...grpc.CallOption) (*Empty, error)
-	// TryStaged succeeds if this follower has loaded a staged backup. Older
-	// releases do not have this method.
+	// TryStaged succeeds if this follower has loaded a staged backup.
 	TryStaged(ctx context.Context, in *TryStagedRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
@@ -146,12 +144,12 @@ type PeerClient interface {
 	// Export is like Backup, for the leader's oldest state and its log since.
 	Export(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Lend streams the payload of a follower's snapshot to its leader; the last
-	// chunk carries a replica.Loan. Older releases do not have this method.
+	// chunk carries a replica.Loan.
 	Lend(ctx context.Context, in *LendRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Restore takes an archive; the first chunk names the group.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error)
 	// TryBackup loads an archive on a spare machine of this node's replica; the first
-	// chunk names the group and the size. Older releases do not have this method.
+	// chunk names the group and the size.
 	TryBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[TrialChunk, TrialOutcome], error)
 	// PrepareLevel makes this node ready for data of a feature level. Older
 	// releases cannot start with its data afterwards.
@@ -160,13 +158,13 @@ type PeerClient interface {
 	// for good and stop.
 	Depart(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*Empty, error)
 	// Greet lets two nodes compare their clocks, and the recoveries that they
-	// know of. Older releases do not have this method.
+	// know of.
 	Greet(ctx context.Context, in *Greeting, opts ...grpc.CallOption) (*Greeting, error)
 	// Witness gives a node the caller's newest mark. The stamps are those of the
 	// handshake, by which nodes notice a copy of a data directory.
 	Witness(ctx context.Context, in *Stamp, opts ...grpc.CallOption) (*Stamp, error)
 	// Probe does nothing: the caller measures how long its bytes take. Measure makes
-	// this node probe its own links. Older releases do not have these methods.
+	// this node probe its own links.
 	Probe(ctx context.Context, in *Padding, opts ...grpc.CallOption) (*Empty, error)
 	Measure(ctx context.Context, in *MeasureRequest, opts ...grpc.CallOption) (*MeasureReply, error)
 	// Program streams this node's bundle of a deployed program.
@@ -174,7 +172,6 @@ type PeerClient interface {
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
 	TakeProgram(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (*Empty, error)
 	// TakeOver is one step by which the nodes of a site agree on a take-over, and begin it.
-	// Older releases do not have this method.
 	TakeOver(ctx context.Context, in *TakeOverStep, opts ...grpc.CallOption) (*ReportReply, error)
 }
 
@@ -703,7 +700,6 @@ type PeerServer interface {
 	Query(context.Context, *QueryRequest) (*QueryReply, error)
 	// Queries carries forwarded reads in batches, many in flight. Each is answered
 	// by exactly one QueryReply with its ref, in any order, unless the stream breaks.
-	// Older releases do not have this method.
 	Queries(grpc.BidiStreamingServer[QueryBatch, QueryReplies]) error
 	// Session opens or closes a session.
 	Session(context.Context, *SessionRequest) (*Empty, error)
@@ -712,7 +708,7 @@ type PeerServer interface {
 	// WaitIndex waits on this node's replica.
 	WaitIndex(context.Context, *WaitRequest) (*WaitReply, error)
 	// Events and AwaitCalls wait on this node's replica. GiveUp and KeepAlive are for
-	// the leader. Older releases do not have these methods.
+	// the leader.
 	Events(context.Context, *EventsRequest) (*EventsReply, error)
 	AwaitCalls(context.Context, *CallsRequest) (*CallsReply, error)
 	GiveUp(context.Context, *CallsRequest) (*CallsReply, error)
@@ -729,7 +725,7 @@ type PeerServer interface {
 	Member(context.Context, *MemberRequest) (*Empty, error)
 	// Upgrade changes a group's machine, on the leader.
 	Upgrade(context.Context, *MachineRequest) (*ReportReply, error)
-	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
+	// TryUpgrade is its dry run.
 	TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error)
 	// Revert returns a group to the machine and the state from before its last upgrade, on the leader.
 	Revert(context.Context, *RevertRequest) (*ReportReply, error)
@@ -758,8 +754,7 @@ type PeerServer interface {
 	Payload(*PayloadRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Stage makes this node fetch a staged backup from the caller.
 	Stage(context.Context, *StageRequest) (*Empty, error)
-	// TryStaged succeeds if this follower has loaded a staged backup. Older
-	// releases do not have this method.
+	// TryStaged succeeds if this follower has loaded a staged backup.
 	TryStaged(context.Context, *TryStagedRequest) (*Empty, error)
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
@@ -767,12 +762,12 @@ type PeerServer interface {
 	// Export is like Backup, for the leader's oldest state and its log since.
 	Export(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Lend streams the payload of a follower's snapshot to its leader; the last
-	// chunk carries a replica.Loan. Older releases do not have this method.
+	// chunk carries a replica.Loan.
 	Lend(*LendRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Restore takes an archive; the first chunk names the group.
 	Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error
 	// TryBackup loads an archive on a spare machine of this node's replica; the first
-	// chunk names the group and the size. Older releases do not have this method.
+	// chunk names the group and the size.
 	TryBackup(grpc.ClientStreamingServer[TrialChunk, TrialOutcome]) error
 	// PrepareLevel makes this node ready for data of a feature level. Older
 	// releases cannot start with its data afterwards.
@@ -781,13 +776,13 @@ type PeerServer interface {
 	// for good and stop.
 	Depart(context.Context, *Empty) (*Empty, error)
 	// Greet lets two nodes compare their clocks, and the recoveries that they
-	// know of. Older releases do not have this method.
+	// know of.
 	Greet(context.Context, *Greeting) (*Greeting, error)
 	// Witness gives a node the caller's newest mark. The stamps are those of the
 	// handshake, by which nodes notice a copy of a data directory.
 	Witness(context.Context, *Stamp) (*Stamp, error)
 	// Probe does nothing: the caller measures how long its bytes take. Measure makes
-	// this node probe its own links. Older releases do not have these methods.
+	// this node probe its own links.
 	Probe(context.Context, *Padding) (*Empty, error)
 	Measure(context.Context, *MeasureRequest) (*MeasureReply, error)
 	// Program streams this node's bundle of a deployed program.
@@ -795,7 +790,6 @@ type PeerServer interface {
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
 	TakeProgram(context.Context, *ProgramRequest) (*Empty, error)
 	// TakeOver is one step by which the nodes of a site agree on a take-over, and begin it.
-	// Older releases do not have this method.
 	TakeOver(context.Context, *TakeOverStep) (*ReportReply, error)
 	mustEmbedUnimplementedPeerServer()
 }

@@ -23,7 +23,7 @@ import (
 // and this file acts on it. A replica whose history a new build has rewritten behaves like a quarantined one, but
 // writes nothing about it to the log. Its snapshot and log stay as they were, so the former build repairs it.
 
-// buildsFile has a digests.Record. Earlier releases neither write nor read it.
+// buildsFile has a digests.Record. Old data has none.
 const buildsFile = "builds.json"
 
 // audit is the applier's digests.Audit, with what is on the disk. That of a Playback has never begun, and does nothing.

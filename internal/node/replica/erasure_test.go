@@ -118,7 +118,7 @@ func TestPurgeDropsTheTextOfAFailedNotice(t *testing.T) {
 	}, func(t *testing.T, r *talkRig) {
 		r.session(1)
 		r.say(1, "anything")
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		mark, err := r.g.Purge().Mark(t.Context())
 		r.must(err)
 		r.must(r.g.Purge().remove(t.Context(), mark, nil))

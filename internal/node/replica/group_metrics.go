@@ -126,7 +126,6 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("replicas_disputed", "Replicas whose machines differ, while none has a majority.", func(s *service.ReplicaStatus) float64 { return float64(s.Digests.Disputed()) })
 	addStateGauges(gauge)
 	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.handle.BusyFor().Seconds() })
-	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
 	gauge("snapshots_failing", "1 while the machine cannot write its state.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.SnapshotFailure != nil) })
 	gauge("timers_failing", "Timers whose last attempt has failed.", func(s *service.ReplicaStatus) float64 {
 		return float64(s.Machine.Timers.Failing)

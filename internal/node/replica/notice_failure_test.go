@@ -42,7 +42,7 @@ func TestStatusHasAFailedNoticeForAnHour(t *testing.T) {
 		r.session(1)
 		r.say(1, "anything")
 		expect("before a notice", "")
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		r.say(0, "anything")
 		expect("after the next command", service.ValidText("no \xff"))
 		time.Sleep(noticeFailureShownFor + time.Second)

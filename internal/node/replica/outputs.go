@@ -49,7 +49,7 @@ func (a *applier) reviewResult(i int) {
 func (a *applier) beginCall(i int) {
 	b := &a.batch
 	switch r := &b.results[i]; {
-	case a.st.level < level.Callers: // replicas of earlier releases leave the result as it is
+	case a.st.level < level.Callers: // old logs must replay to the same result
 	case !a.opened.Capabilities.Callers:
 		r.Err = outcome.LaterWithoutCallers
 	case b.entries[i].Caller.ID == 0:

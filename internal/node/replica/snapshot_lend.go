@@ -41,7 +41,7 @@ type Loan struct {
 	// The state of a handover has none, because it is only tried.
 	Epoch engine.Position     `json:"epoch,omitempty"`
 	Point service.DigestPoint `json:"point,omitzero"`
-	// Build is that of the follower's state machine. Earlier releases leave it out.
+	// Build is that of the follower's state machine.
 	Build *service.Build `json:"build,omitempty"`
 }
 

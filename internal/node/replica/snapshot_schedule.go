@@ -157,7 +157,7 @@ func (r *retention) choose(all []engine.StoredSnapshot) (keep []int) {
 }
 
 // eventsFile has the events from before an early snapshot, which a restart would otherwise have got from its replay. It
-// is a cache, and is not synced. Earlier releases ignore it.
+// is a cache, and is not synced.
 const eventsFile = "events.cache"
 
 const savedEventBytes = 4 << 20

@@ -24,7 +24,7 @@ import (
 //
 //   - a slow link, because bytes arrive, and because a round takes at least a round trip;
 //   - a slow receiver, because it has all bytes or does not wait for any;
-//   - a node that is cut off, paused or of an earlier release, because it gives no counts.
+//   - a node that is cut off or paused, because it gives no counts.
 //
 // A connection on which answers arrive causes no question, so idle groups cause none.
 

@@ -10,9 +10,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
-// The audit's questions go over a connection of the peer service's plane, for auditGroup. An earlier release has
-// no such listener, and refuses it as it refuses any group that it does not run. The dialing node sends one request
-// at a time, and gets a receipt for each connection in it:
+// The audit's questions go over a connection of the peer service's plane, for auditGroup. The dialing node sends
+// one request at a time, and gets a receipt for each connection in it:
 //
 //	request: kind u8, number of IDs u8, IDs of u64
 //	answer:  number of receipts u8, receipts

@@ -35,7 +35,7 @@ type tally struct {
 // connID names a connection at both ends. The audit leaves out connections whose ID is 0.
 type connID uint64
 
-// identifyConn derives an ID from what both ends know, because earlier releases refuse a hello with
+// identifyConn derives an ID from what both ends know, because the previous release refuses a hello with
 // another field. With TLS the ID comes from the session's keys. Without TLS it has the dialer's port, so
 // the two ends disagree if that port is translated on the way, and the audit then finds nothing.
 func identifyConn(c net.Conn, h hello, dialer engine.NodeID, dialerAddr net.Addr) connID {

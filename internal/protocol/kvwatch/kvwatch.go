@@ -1,4 +1,4 @@
-// Package kvwatch runs a watch of the key-value machine, for servers and clients. It is not part
+// Package kvwatch runs a watch of the key-value machine, for the server. It is not part
 // of package kv, because it uses the clock, which a machine must not do.
 package kvwatch
 
@@ -11,8 +11,8 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// ErrNoWatch means that a replica runs an earlier release, which does not know watches.
-var ErrNoWatch = errors.New("a replica of an earlier release cannot watch: upgrade all nodes")
+// ErrNoWatch means that the group runs a key-value plugin that was built before there were watches.
+var ErrNoWatch = errors.New("the group's key-value plugin cannot watch: rebuild it with the current library")
 
 // ErrNoBound means that the group runs a key-value plugin that does not know kv.WatchSince.
 var ErrNoBound = errors.New("the group's key-value plugin cannot withhold changes that are older than the access token: " +
@@ -142,7 +142,7 @@ func wait(ctx context.Context, w *kv.Watch, s Source, until time.Time) (confirm 
 // expired. Then the pauses of Poll grow from duePauseMin to duePauseMax.
 const duePauseMin, duePauseMax = 20 * time.Millisecond, time.Second
 
-// Poll is Source.Wait without events, for machines and nodes of earlier releases. It returns with the
+// Poll is Source.Wait without events, for stored builds and feature levels that have none. It returns with the
 // given function, which waits for the group's next command, or when any item is due to expire.
 func Poll(ctx context.Context, w *kv.Watch, nextCommand func(context.Context) error) error {
 	if w.Due() == 0 {

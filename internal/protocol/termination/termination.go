@@ -1,8 +1,7 @@
 // Package termination decides whether a server may be terminated, and its disk with it.
 //
-// It needs only the cluster's health, which nodes of earlier releases report too. So a node's probe and the CLI share
-// one rule, and the CLI can gate a rollout that begins on such a release. The package heeds reservations, and
-// service.TerminationReserver makes them.
+// It needs only the cluster's health. So a node's probe and the CLI share one rule. The package heeds
+// reservations, and service.TerminationReserver makes them.
 package termination
 
 import (

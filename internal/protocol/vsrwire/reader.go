@@ -59,27 +59,6 @@ func (r *Reader) Next(seed func(group [16]byte) (uint64, bool)) ([]Item, error) 
 	return r.items, nil
 }
 
-// An EachReader is a connection that can call a function whenever bytes have arrived.
-//
-// Deprecated: a [Reader] needs only an io.Reader.
-type EachReader interface {
-	ReadEach(buf []byte, got func(n int) (more bool)) error
-}
-
-// Each calls a function with the items of each frame, until an error occurs. Items and errors are those
-// of [Reader.Next]. It reads from the connection that the Reader was made with.
-//
-// Deprecated: call [Reader.Next] in a loop.
-func (r *Reader) Each(_ EachReader, seed func(group [16]byte) (uint64, bool), handle func([]Item)) error {
-	for {
-		items, err := r.Next(seed)
-		if err != nil {
-			return err
-		}
-		handle(items)
-	}
-}
-
 func (r *Reader) next(seed func([16]byte) (uint64, bool)) error {
 	head, err := r.src.peek(headSize)
 	if err != nil {

@@ -24,7 +24,7 @@ func capabilitiesOf(c *fsmpb.Capabilities) fsm.Capabilities {
 		Seeded:             c.GetSeeded(),
 
 		RejectionsChangeState: c.GetRejectionsChangeState(),
-		// With both promises, a node of an earlier release hashes the snapshot. So all nodes must.
+		// With both promises, a node of the previous release hashes the snapshot. So all nodes must.
 		Fingerprints: c.GetFingerprints() && !c.GetCanonicalSnapshots(),
 	}
 }

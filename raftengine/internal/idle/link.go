@@ -18,7 +18,7 @@ import (
 // a short time, the link dials a new connection and moves the heartbeats to it. Until the new
 // connection is open, answers on the old connection still count.
 //
-// A peer of an older release refuses shared connections. Heartbeats then use each group's own
+// A peer without a running group on raft refuses shared connections. Heartbeats then use each group's own
 // connection.
 type link struct {
 	hub *hub
@@ -37,7 +37,7 @@ const (
 	linkDialTimeout = 10 * time.Second // with the handshakes; a node that does not answer at all fails sooner
 	linkDialPause   = 250 * time.Millisecond
 	// A peer that has just started may refuse a few times. After refusalsMax refusals in a
-	// row, the peer counts as a node of an older release. It is then dialed again only after a
+	// row, the peer is dialed again only after a
 	// pause, which doubles each time.
 	refusalsMax          = 3
 	redialMin, redialMax = time.Second, time.Minute

@@ -25,7 +25,7 @@ const (
 	Unfinished = ".tmp" // ends the name of a snapshot that is being written
 	StateFile  = "state.bin"
 	MetaFile   = "meta.json"
-	SumFile    = "meta.sum" // the checksum of MetaFile; snapshots of older releases have none
+	SumFile    = "meta.sum" // the checksum of MetaFile; old snapshots have none
 
 	nameFormat = "%d-%d-%d"
 )

@@ -35,7 +35,7 @@ function invalid(why: string): DiarchyError {
 }
 
 /**
- * Returns once any node has confirmed that the cluster honors keys. Nodes of earlier releases would ignore them.
+ * Returns once any node has confirmed that the cluster honors keys. Below feature level 8 it would ignore them.
  * Usually a link's greeting has. But the cluster may have been upgraded since, or that node had just started.
  */
 export async function requireKeys({ cluster, group, address }: Route, limit: Limit): Promise<void> {

@@ -50,8 +50,7 @@ export class NodeError extends DiarchyError {
       happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
       index,
       lastEvent,
-      // Earlier releases lack the field. Only the session table reports result_gone without a number.
-      duplicate: duplicate || (code === "result_gone" && index === 0n),
+      duplicate,
     });
     this.leader = leader ? leaderAddr : undefined;
     this.retryAfterMs = retryAfterMs;
@@ -164,7 +163,7 @@ export class Link {
     this.#dropping.abort(); // the session would wait until the socket has connected, and has sent all
   }
 
-  /** Returns the id of the node's cluster; earlier releases name none. */
+  /** Returns the id of the node's cluster. */
   async greet(timeoutMs: number): Promise<string> {
     const { answer, headers } = await this.#ask((rpc, options) => rpc.version({}, options), timeoutMs);
     this.features = answer.features;

@@ -153,13 +153,10 @@ export class Session implements AsyncDisposable {
     let sentAt = (this.#firstSentAt = Math.min(this.#firstSentAt, performance.now()));
     const timeoutMs = this.ttlMs ?? 0;
     const traceparent = currentTraceparent();
-    const opened = await new Attempts(this.route, limit).ask(
+    await new Attempts(this.route, limit).ask(
       (rpc, call) => rpc.openSession({ ...this.#names, timeoutMs }, traceparent ? { ...call, headers: { traceparent } } : call),
       () => this.throwIfEnded(),
     );
-    if (opened.timeoutMs !== timeoutMs) {
-      throw new DiarchyError("the node runs a release without sessions that time out: upgrade all nodes", "unsupported");
-    }
     // The first attempt may be the one that counts.
     if (this.ttlMs && performance.now() - sentAt > this.ttlMs / 3) sentAt = await this.#renew(limit);
     this.throwIfEnded();

@@ -168,7 +168,7 @@ export class Stream {
     if ((this.#sentBytes += frame.length) > SENT_BYTES_MAX) this.retire();
   }
 
-  /** A node of an earlier release drops a request only with its stream. So that ends as soon as the others are answered. */
+  /** The node drops a request that shares its run only with the stream. So that ends as soon as the others are answered. */
   abandon(pending: Pending, why: string): void {
     this.#pending.delete(pending.id);
     this.#abandoned = true;

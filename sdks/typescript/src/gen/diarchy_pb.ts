@@ -205,7 +205,7 @@ export type ProposeRequest = Message<"diarchy.v1.ProposeRequest"> & {
 
   /**
    * Up to 255 bytes; empty for none. A repeat gets the first result. Send it only if VersionResponse has the
-   * feature "idempotency_keys", because earlier releases ignore it.
+   * feature "idempotency_keys", because a cluster below feature level 8 ignores it.
    *
    * @generated from field: string idempotency_key = 7;
    */
@@ -408,8 +408,7 @@ export type Run = Message<"diarchy.v1.Run"> & {
   reads: Read[];
 
   /**
-   * Unless 0, it replaces the message's timeout for these requests. Nodes of earlier releases
-   * ignore it.
+   * Unless 0, it replaces the message's timeout for these requests.
    *
    * @generated from field: uint32 timeout_ms = 7;
    */
@@ -442,8 +441,8 @@ export type StreamRequest = Message<"diarchy.v1.StreamRequest"> & {
 
   /**
    * The ids of earlier calls for which the client no longer waits. The node ends them once
-   * their run has no other open call, and still answers each. It ignores other ids, and nodes
-   * of earlier releases ignore all, or those of commands. A command may still be executed.
+   * their run has no other open call, and still answers each. It ignores other ids.
+   * A command may still be executed.
    *
    * @generated from field: repeated fixed64 abandoned = 3;
    */
@@ -608,8 +607,7 @@ export const OpenSessionRequestSchema: GenMessage<OpenSessionRequest> = /*@__PUR
  */
 export type OpenSessionResponse = Message<"diarchy.v1.OpenSessionResponse"> & {
   /**
-   * Repeats the request's. Check it: nodes of earlier releases ignore a timeout, and leave
-   * this 0.
+   * Repeats the request's.
    *
    * @generated from field: uint32 timeout_ms = 1;
    */
@@ -1086,7 +1084,7 @@ export type TailRequest = Message<"diarchy.v1.TailRequest"> & {
 
   /**
    * The history that the number belongs to, 16 bytes; empty for the present one. If it has
-   * ended, the error is other_history. Nodes of earlier releases ignore this field.
+   * ended, the error is other_history.
    *
    * @generated from field: bytes history = 3;
    */
@@ -1139,7 +1137,7 @@ export type TailResponse = Message<"diarchy.v1.TailResponse"> & {
   entries: TailEntry[];
 
   /**
-   * The history of the entries. Empty without entries, and from nodes of earlier releases.
+   * The history of the entries. Empty without entries.
    *
    * @generated from field: bytes history = 2;
    */
@@ -1206,7 +1204,7 @@ export type WaitIndexResponse = Message<"diarchy.v1.WaitIndexResponse"> & {
   number: bigint;
 
   /**
-   * The history that the number belongs to. Empty from nodes of earlier releases.
+   * The history that the number belongs to.
    *
    * @generated from field: bytes history = 2;
    */
@@ -1336,8 +1334,7 @@ export type GroupSpec = Message<"diarchy.v1.GroupSpec"> & {
   limits?: Limits | undefined;
 
   /**
-   * The limit on the size of the state, in bytes; 0 for none. SetQuota changes it. Nodes of
-   * earlier releases ignore this field.
+   * The limit on the size of the state, in bytes; 0 for none. SetQuota changes it.
    *
    * @generated from field: int64 quota = 9;
    */
@@ -1345,7 +1342,7 @@ export type GroupSpec = Message<"diarchy.v1.GroupSpec"> & {
 
   /**
    * What the group does with a command that crashes its state machine: "halt", which is the
-   * default, or "skip". SetOnCrash changes it. Nodes of earlier releases ignore this field.
+   * default, or "skip". SetOnCrash changes it.
    *
    * @generated from field: string on_crash = 10;
    */
@@ -2003,7 +2000,7 @@ export type ReplicaStatus = Message<"diarchy.v1.ReplicaStatus"> & {
 
   /**
    * The replica's health, such as "fit" or "behind", and the time in ns that it takes to store
-   * what the group has committed. Not set in a local status, nor by earlier releases.
+   * what the group has committed. Not set in a local status.
    *
    * @generated from field: string condition = 23;
    */
@@ -2022,7 +2019,7 @@ export type ReplicaStatus = Message<"diarchy.v1.ReplicaStatus"> & {
   era?: ReplicaEra | undefined;
 
   /**
-   * The line of the continuous backup that a leader writes, once that can be restored. Not set by earlier releases.
+   * The line of the continuous backup that a leader writes, once that can be restored.
    *
    * @generated from field: string archive_line = 26;
    */
@@ -2030,7 +2027,7 @@ export type ReplicaStatus = Message<"diarchy.v1.ReplicaStatus"> & {
 
   /**
    * What the replica writes its state for, such as "a backup", and for how long it has, in ns. Its other snapshots and
-   * backups wait meanwhile. Empty if it writes none. Not set by earlier releases.
+   * backups wait meanwhile. Empty if it writes none.
    *
    * @generated from field: string capture_for = 27;
    */
@@ -2043,7 +2040,7 @@ export type ReplicaStatus = Message<"diarchy.v1.ReplicaStatus"> & {
 
   /**
    * When the replicas' whole states last agreed, in ns since 1970, and after which command. When they or their files
-   * were last checked. Each is 0 if that has not happened. Not set by earlier releases.
+   * were last checked. Each is 0 if that has not happened.
    *
    * @generated from field: int64 states_agreed_at = 29;
    */
@@ -2060,7 +2057,7 @@ export type ReplicaStatus = Message<"diarchy.v1.ReplicaStatus"> & {
   statesCheckedAt: bigint;
 
   /**
-   * Why this replica's state is not compared with the others'. Empty if it is. Not set by earlier releases.
+   * Why this replica's state is not compared with the others'. Empty if it is.
    *
    * @generated from field: string states_not_compared = 32;
    */
@@ -2165,14 +2162,14 @@ export type GroupStatusResponse = Message<"diarchy.v1.GroupStatusResponse"> & {
   problems: string[];
 
   /**
-   * Not set in a local status, nor by earlier releases.
+   * Not set in a local status.
    *
    * @generated from field: diarchy.v1.GroupHealth health = 7;
    */
   health?: GroupHealth | undefined;
 
   /**
-   * From the replica that has applied most. Not set by earlier releases.
+   * From the replica that has applied most.
    *
    * @generated from field: diarchy.v1.Usage usage = 8;
    */
@@ -2186,7 +2183,7 @@ export type GroupStatusResponse = Message<"diarchy.v1.GroupStatusResponse"> & {
   switchProgress: string;
 
   /**
-   * Only for callers who may read the whole group. Not set by earlier releases.
+   * Only for callers who may read the whole group.
    *
    * @generated from field: repeated diarchy.v1.Consumer consumers = 10;
    */
@@ -3573,7 +3570,7 @@ export type UpgradeResponse = Message<"diarchy.v1.UpgradeResponse"> & {
   untried: string[];
 
   /**
-   * Absent if the group had already switched, or its leader runs an earlier release.
+   * Absent if the group had already switched.
    *
    * @generated from field: diarchy.v1.TrialReport trial = 5;
    */
@@ -3666,7 +3663,7 @@ export type TrialReport = Message<"diarchy.v1.TrialReport"> & {
   reloaded: boolean;
 
   /**
-   * How long commands will wait at the switch. Absent with replay, and from earlier releases.
+   * How long commands will wait at the switch. Absent with replay.
    *
    * @generated from field: diarchy.v1.UpgradePause pause = 11;
    */
@@ -3798,7 +3795,6 @@ export type RevertRequest = Message<"diarchy.v1.RevertRequest"> & {
 
   /**
    * The state machine to leave, as in GroupSpec. The revert is refused if the group runs another. Only a dry run may omit it.
-   * Earlier releases ignore it: compare from_machine in the response to a dry run.
    *
    * @generated from field: string from_machine = 3;
    */
@@ -3863,7 +3859,7 @@ export type RevertResponse = Message<"diarchy.v1.RevertResponse"> & {
 
   /**
    * The backup of the discarded state as NODE:PATH, and its last command; or why there is none.
-   * Not set in a dry run, nor by earlier releases.
+   * Not set in a dry run.
    *
    * @generated from field: string kept = 7;
    */
@@ -4324,7 +4320,7 @@ export type SnapshotReport = Message<"diarchy.v1.SnapshotReport"> & {
 
   /**
    * After a restore: the backup of the replaced state as NODE:PATH, and its last command; or why there is none.
-   * Not set if the group had executed no command, nor by earlier releases.
+   * Not set if the group had executed no command, nor by the previous release.
    *
    * @generated from field: string kept = 11;
    */
@@ -4808,8 +4804,7 @@ export type RestoreSnapshotRequest = Message<"diarchy.v1.RestoreSnapshotRequest"
   complete: boolean;
 
   /**
-   * In the first message: refuse (conflict) if the group has executed a command. Nodes of
-   * earlier releases ignore this field.
+   * In the first message: refuse (conflict) if the group has executed a command.
    *
    * @generated from field: bool only_empty = 4;
    */
@@ -4915,7 +4910,7 @@ export type NodeInfo = Message<"diarchy.v1.NodeInfo"> & {
   cluster: string;
 
   /**
-   * Empty if the node names no zone, and from nodes of earlier releases.
+   * Empty if the node names no zone.
    *
    * @generated from field: string zone = 11;
    */
@@ -5434,7 +5429,7 @@ export type VersionResponse = Message<"diarchy.v1.VersionResponse"> & {
   commit: string;
 
   /**
-   * Features that this server offers beyond the first release.
+   * Features that depend on the node's release or on the cluster's feature level.
    *
    * @generated from field: repeated string features = 4;
    */
@@ -6785,7 +6780,7 @@ export const Diarchy: GenService<{
   },
   /**
    * FinishUpgrade raises the cluster's feature level, which nodes with manual_upgrade hold
-   * back. Afterwards no node can go back to the earlier release.
+   * back. Afterwards no node can go back to the previous release.
    *
    * @generated from rpc diarchy.v1.Diarchy.FinishUpgrade
    */

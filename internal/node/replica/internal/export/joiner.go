@@ -32,7 +32,7 @@ type Executed struct {
 }
 
 // Executed returns the build that the part which was added last names. It is nil if that part has added no command, or
-// is of an earlier release.
+// is old data, which names none.
 func (j *Joiner) Executed() *Executed { return j.executed }
 
 // ErrOtherPast means that two parts are from clones of a group that have diverged.

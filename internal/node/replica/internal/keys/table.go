@@ -215,8 +215,8 @@ func (t *Table) FullestCaller(describe func(service.Owner) string) (caller strin
 	return "", whole
 }
 
-// Capture returns the table's bytes: an uvarint with the number of expired records among them, which only earlier releases
-// have left in, and then the heads and the results of each block. It copies only the first block.
+// Capture returns the table's bytes: an uvarint with the number of expired records among them, which only old snapshots
+// have, and then the heads and the results of each block. It copies only the first block.
 // They stay valid while the table changes. An empty table has none.
 func (t *Table) Capture() [][]byte {
 	if len(t.blocks) == 0 {

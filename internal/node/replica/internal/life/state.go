@@ -126,7 +126,7 @@ type Halt struct {
 	Since time.Time       `json:"since"`
 	// Newcomer is the build that died, if it had not yet replayed what another build had executed.
 	Newcomer *service.Build `json:"newcomer,omitempty"`
-	// Limits is the fsm.Process.Limits of the plugin that died. Earlier releases leave it out.
+	// Limits is the fsm.Process.Limits of the plugin that died. Old data lacks it.
 	Limits string `json:"limits,omitempty"`
 	// The command's caller, or the tick's notices. The log's entry does not tell them.
 	Caller  fsm.Caller   `json:"caller,omitzero"`

@@ -50,7 +50,7 @@ type ExportHead struct {
 	CreatedLevel int            `json:"created_level"`
 	Limits       service.Limits `json:"limits"`
 	Recreated    bool           `json:"recreated,omitempty"`
-	// Runs is set in the parts of a continuous backup: it is what their writer ran. Earlier releases ignore it.
+	// Runs is set in the parts of a continuous backup: it is what their writer ran. Old parts lack it.
 	Runs *service.MachineBuild `json:"runs,omitempty"`
 }
 

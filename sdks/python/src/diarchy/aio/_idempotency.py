@@ -32,7 +32,7 @@ def check_key(key: str | None) -> str:
 
 
 async def require_keys(route: Route, timeout: float) -> None:
-    """Returns once any node has confirmed that the cluster honors keys. Nodes of earlier releases would ignore them.
+    """Returns once any node has confirmed that the cluster honors keys. Below feature level 8 it would ignore them.
 
     Usually a link's greeting has. But the cluster may have been upgraded since, or that node had just started.
     """

@@ -53,8 +53,7 @@ class NodeError(Error):
         self.leader: str = detail.leader_addr
         self.last_event = detail.last_event
         self.retry_after: float = detail.retry_after_ms / 1000  # 0 unless an overloaded group has rejected the request
-        # Earlier releases lack the field. Only the session table reports result_gone without a number.
-        self.duplicate: bool = detail.duplicate or (detail.code == "result_gone" and not detail.index)
+        self.duplicate: bool = detail.duplicate
 
 
 class Carrier(Protocol):
@@ -133,7 +132,7 @@ class Link:
         return response
 
     async def greet(self, timeout: float) -> str:
-        """Returns the id of the node's cluster; earlier releases name none."""
+        """Returns the id of the node's cluster."""
         connecting, ready = grpc.ChannelConnectivity.CONNECTING, grpc.ChannelConnectivity.READY
         for _ in range(_ADDRESSES_MAX):
             if self.failure or self._channel.get_state() == ready:

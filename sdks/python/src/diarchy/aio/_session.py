@@ -217,11 +217,8 @@ class Session:
                 return
             self._first_sent = sent = min(self._first_sent, time.monotonic())
             request = pb.OpenSessionRequest(**self._names, timeout_ms=math.ceil((self.ttl or 0) * 1000))
-            opened = await attempts.ask_ahead("OpenSession", request)
-            opened = opened or await attempts.ask("OpenSession", request, before=self._check)
-            if opened.timeout_ms != request.timeout_ms:
-                self._end("the node runs a release without sessions that time out: upgrade all nodes")
-                raise Error(self._why, "unsupported")
+            if await attempts.ask_ahead("OpenSession", request) is None:
+                await attempts.ask("OpenSession", request, before=self._check)
             if self.ttl:
                 if time.monotonic() - sent > self.ttl / 3:  # the first attempt may be the one that counts
                     sent = await self._renew(attempts.left)

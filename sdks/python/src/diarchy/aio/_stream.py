@@ -92,7 +92,7 @@ class Stream:
     def abandon(self, *, is_query: bool) -> None:
         """Tells the node that a caller has left, so that it does not start the call.
 
-        A node of an earlier release drops a query only with its stream. So that ends as soon as the other calls are over.
+        The node drops a query that shares its run only with the stream. So that ends as soon as the other calls are over.
         """
         self._has_cancelled = True
         self._wake.set()
