@@ -22,7 +22,7 @@ var larger = map[string]int{
 	"framework.Node":                        122,
 	"internal/node/catalogue.State":         102,
 	"framework/internal/datadir.Dir":        68,
-	"internal/node/replica.Group":           144,
+	"internal/node/replica.Group":           138,
 	"internal/node/replica.applier":         131,
 	"internal/node/replica.shared":          65,
 	"raftengine.replica":                    83,
@@ -30,7 +30,7 @@ var larger = map[string]int{
 	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
-	"vsrengine/vsr.Replica":                 277,
+	"vsrengine/vsr.Replica":                 276,
 	"internal/lab/vsrsim.world":             136,
 
 	"client":                       44,
@@ -39,7 +39,7 @@ var larger = map[string]int{
 	"compare":                      52,
 	"framework/enginetest":         41,
 	"internal/node/health":         42,
-	"internal/node/replica":        109,
+	"internal/node/replica":        108,
 	"raftengine":                   45,
 	"server":                       75,
 }
