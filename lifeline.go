@@ -140,12 +140,12 @@ func (s *session) recall(c service.Command) {
 
 // KeepAlive implements lifeline.Remote.
 func (s *session) KeepAlive(ctx context.Context, _ int) *lifeline.Failure {
-	return s.ask(ctx, func(node service.Callers) error { return node.KeepAlive(ctx, s.g.name, s.id, owners.Program) })
+	return s.ask(ctx, func(node service.Service) error { return node.KeepAlive(ctx, s.g.name, s.id, owners.Program) })
 }
 
 // Await implements lifeline.Remote.
 func (s *session) Await(ctx context.Context, history [16]byte, numbers []uint64) (ends []lifeline.End, f *lifeline.Failure) {
-	f = s.ask(ctx, func(node service.Callers) error {
+	f = s.ask(ctx, func(node service.Service) error {
 		ended, err := node.AwaitCalls(ctx, s.g.name, s.calls(history, numbers...))
 		for _, e := range ended {
 			ends = append(ends, endOf(e))
@@ -158,7 +158,7 @@ func (s *session) Await(ctx context.Context, history [16]byte, numbers []uint64)
 // GiveUp implements lifeline.Remote.
 func (s *session) GiveUp(ctx context.Context, c lifeline.Call) (lifeline.End, *lifeline.Failure) {
 	var end service.CallEnd
-	f := s.ask(ctx, func(node service.Callers) (err error) {
+	f := s.ask(ctx, func(node service.Service) (err error) {
 		end, err = node.GiveUp(ctx, s.g.name, s.calls(c.History, c.Number))
 		return err
 	})
@@ -167,10 +167,10 @@ func (s *session) GiveUp(ctx context.Context, c lifeline.Call) (lifeline.End, *l
 
 // Remove implements lifeline.Remote.
 func (s *session) Remove(ctx context.Context) error {
-	return s.g.n.Framework().CloseSessionAs(ctx, s.g.name, s.id, 0)
+	return s.g.n.Framework().CloseSession(ctx, s.g.name, s.id, 0)
 }
 
-func (s *session) ask(ctx context.Context, request func(service.Callers) error) *lifeline.Failure {
+func (s *session) ask(ctx context.Context, request func(service.Service) error) *lifeline.Failure {
 	_, err := s.g.n.persist(ctx, false, func() error { return request(s.g.n.Framework()) })
 	return failureOf(err)
 }

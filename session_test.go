@@ -30,7 +30,7 @@ func TestNoTokenUsesTheProgramsSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Framework().CloseSessionAs(ctx, "orders", s.id, service.OwnerOf("ann")); !errors.Is(err, engine.ErrDenied) {
+	if err := n.Framework().CloseSession(ctx, "orders", s.id, service.OwnerOf("ann")); !errors.Is(err, engine.ErrDenied) {
 		t.Errorf("a token closes the session: %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
 )
 
@@ -20,6 +21,10 @@ func (r reports) Query(ctx context.Context, _ string, _ service.ReadQuery) (serv
 	r.running <- ctx
 	<-ctx.Done()
 	return service.Answer{}, ctx.Err()
+}
+
+func (r reports) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(int, service.Answer, error)) {
+	servertest.QueryEach(ctx, r, group, queries, done)
 }
 
 func TestACancelledQueryEndsOnTheNode(t *testing.T) {

@@ -3,6 +3,7 @@ package client_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"strings"
 	"testing"
@@ -42,23 +43,28 @@ func TestNodeReportsTheFirstAddress(t *testing.T) {
 }
 
 func TestAdministration(t *testing.T) {
-	c := start(t, 2, nil)
-	cl := c.client(nil)
-	g := cl.Group("orders")
-	ctx := within(t, 20*time.Second)
-	if l, err := cl.Groups(ctx); err != nil || len(l) != 1 {
+	inZones(t, "n1", testAdministration)
+}
+
+func testAdministration(t *testing.T, z *zones) {
+	cl := z.client("")
+	g := cl.Group("kv")
+	ctx := within(t, 5*time.Minute)
+	if l, err := cl.Groups(ctx); err != nil || len(l) != 2 {
 		t.Errorf("%v, %v", l, err)
 	}
-	if _, err := cl.CreateGroup(ctx, &pb.GroupSpec{Name: "orders"}); client.CodeOf(err) != pb.CodeGroupExists {
-		t.Errorf("%v", err)
-	}
-	if i, err := cl.CreateGroup(ctx, &pb.GroupSpec{Name: "new"}); err != nil || i.Spec.Name != "new" {
+	spec := &pb.GroupSpec{Name: "new", Engine: "vsr", Machine: "builtin:kv", Replicas: 1}
+	if i, err := cl.CreateGroup(ctx, spec); err != nil || i.Spec.Name != "new" {
 		t.Errorf("%v, %v", i, err)
 	}
-	if err := cl.DestroyGroup(ctx, "orders", "no"); !errors.Is(err, client.ErrInvalid) {
+	spec.Quota = 1 << 30
+	if _, err := cl.CreateGroup(ctx, spec); client.CodeOf(err) != pb.CodeGroupExists {
 		t.Errorf("%v", err)
 	}
-	if l, err := cl.Nodes(ctx); err != nil || len(l) != 2 {
+	if err := cl.DestroyGroup(ctx, "kv", "no"); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("%v", err)
+	}
+	if l, err := cl.Nodes(ctx); err != nil || len(l) != 4 {
 		t.Errorf("%v, %v", l, err)
 	}
 	for _, call := range []func() error{
@@ -79,7 +85,7 @@ func TestAdministration(t *testing.T) {
 	if v, err := cl.Version(ctx); err != nil || v.Version != "test" {
 		t.Errorf("%v, %v", v, err)
 	}
-	if st, err := g.Status(ctx); err != nil || len(st.Replicas) != 2 {
+	if st, err := g.Status(ctx); err != nil || len(st.Replicas) != 3 {
 		t.Errorf("%v, %v", st, err)
 	}
 	if st, err := g.LocalStatus(ctx); err != nil || len(st.Replicas) != 1 {
@@ -88,16 +94,16 @@ func TestAdministration(t *testing.T) {
 	if err := g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_PROMOTE, "n9", 0, false); client.CodeOf(err) != pb.CodeNoSuchNode {
 		t.Errorf("%v", err)
 	}
-	if err := g.Replace(ctx, "n1", "n2", false); err != nil {
+	if err := g.Replace(ctx, "n3", "n4", false); err != nil {
 		t.Error(err)
 	}
-	if up, err := g.Upgrade(ctx, "plugin:kv@2"); err != nil || up.Version != "2" || up.Number != 7 || len(up.Untried) != 1 {
+	if up, err := g.Upgrade(ctx, "plugin:kv@2"); err != nil || up.Name != kv.Name || len(up.Untried) != 0 {
 		t.Errorf("%v, %v", up, err)
 	}
 	if err := g.Transfer(ctx, "n2"); err != nil {
 		t.Error(err)
 	}
-	if st, err := g.Status(ctx); err != nil || st.Leader != st.Replicas[1].Node {
+	if st, err := g.Status(ctx); err != nil || st.Leader != string(z.Running()[1].Info.ID) {
 		t.Errorf("%v, %v", st, err)
 	}
 	if _, err := g.TakeSnapshot(ctx); err != nil {
@@ -127,18 +133,19 @@ func TestSnapshots(t *testing.T) {
 	c := start(t, 2, nil)
 	g := c.group(nil)
 	ctx := within(t, 20*time.Second)
-	big := bytes.Repeat([]byte("v"), 700<<10)
+	big := make([]byte, 700<<10)
+	_, _ = rand.Read(big) // a backup is compressed
 	if _, err := g.KV().Put(ctx, "k", big, 0); err != nil {
 		t.Fatal(err)
 	}
 	var archive bytes.Buffer
 	rep, err := g.SaveSnapshot(ctx, &archive)
-	if err != nil || rep.Number != 1 || rep.Bytes != int64(archive.Len()) {
+	if err != nil || rep.Number != 1 || rep.Bytes < int64(len(big)) || archive.Len() < len(big) {
 		t.Fatalf("%v, %v", rep, err)
 	}
 	c.Lead(-1)
 	var stale bytes.Buffer
-	if _, err := g.SaveStaleSnapshot(ctx, &stale); err != nil || !bytes.Contains(stale.Bytes(), big) {
+	if _, err := g.SaveStaleSnapshot(ctx, &stale); err != nil || stale.Len() < len(big) {
 		t.Errorf("a stale archive without a leader: %d bytes, %v", stale.Len(), err)
 	}
 	c.Lead(0)

@@ -27,6 +27,10 @@ func (instant) Query(_ context.Context, _ string, q service.ReadQuery) (service.
 	return service.Answer{Value: q.Data[:8]}, nil
 }
 
+func (n instant) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(int, service.Answer, error)) {
+	servertest.QueryEach(ctx, n, group, queries, done)
+}
+
 // BenchmarkCalls measures the round trip of 256-byte requests from callers that each
 // wait for their answer.
 func BenchmarkCalls(b *testing.B) {
@@ -38,7 +42,7 @@ func BenchmarkCalls(b *testing.B) {
 }
 
 func benchCalls(b *testing.B, kind string, callers int) {
-	c := servertest.New(1)
+	c := servertest.New(b, 1)
 	p := &nodePort{cfg: server.Config{Service: instant{c.Node(0)}}}
 	p.t = new(testing.T)
 	p.start("127.0.0.1:0")

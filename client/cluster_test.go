@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster is n real servers in front of one in-memory cluster.
+// cluster is n real servers in front of a servertest.Cluster.
 type cluster struct {
 	*servertest.Cluster
 	network
@@ -68,7 +68,7 @@ func inBubble(t *testing.T, n int, test func(*testing.T, *cluster)) {
 
 func startOn(t *testing.T, on network, n int, edit func(*server.Config)) *cluster {
 	t.Helper()
-	c := &cluster{Cluster: servertest.New(n), network: on, t: t}
+	c := &cluster{Cluster: servertest.New(t, n), network: on, t: t}
 	taken := map[int]bool{}
 	for i := range n {
 		cfg := server.Config{Service: c.Node(i), Version: "test"}

@@ -17,25 +17,22 @@ import (
 	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
-var _ service.Access = (*Node)(nil)
-
-// AccessRules implements service.Access.
+// AccessRules implements Service.
 func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
 	changed := n.views.Changed()
 	return n.views.Get().State.Access, changed
 }
 
-// KnowsAccessRules reports whether AccessRules returns those of the cluster. It is false until the node has the catalogue,
-// and after a restart until it has the changes that it missed.
+// KnowsAccessRules implements Service.
 func (n *Node) KnowsAccessRules() bool { return !n.views.InDoubt() && n.views.Get().Formed() }
 
-// HasCatalogue reports whether the node has any state of the catalogue, however old.
+// HasCatalogue implements Service.
 func (n *Node) HasCatalogue() bool { return n.views.Get().Formed() }
 
 // clockPoll is how often SetAccess asks for the cluster's time while the node does not know it.
 const clockPoll = 50 * time.Millisecond
 
-// SetAccess implements service.Access.
+// SetAccess implements Service.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
 	isNew := len(g.Token) > 0 || g.Certificate != ""
 	if !isNew && g.Owner != "" {
@@ -80,7 +77,7 @@ func replacedGrant(list []service.Grant, name string) (service.Grant, error) {
 		"To get the sessions of one that was removed, add the new one under its name")
 }
 
-// RemoveAccess implements service.Access.
+// RemoveAccess implements Service.
 func (n *Node) RemoveAccess(ctx context.Context, name string) error {
 	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpRevoke, Grant: &service.Grant{Name: name}}, func(s *catalogue.State) error {
 		if !slices.ContainsFunc(s.Access, func(g service.Grant) bool { return g.Name == name }) {

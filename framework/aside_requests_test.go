@@ -29,7 +29,7 @@ func withOneAside(t *testing.T, engineName string, machine func() fsm.Machine) *
 func TestOperationsBesideAReplicaThatStandsAside_extended(t *testing.T) {
 	for name, operate := range map[string]func(context.Context, *tightCluster){
 		"upgrade": func(ctx context.Context, c *tightCluster) {
-			rep, err := c.nodes[0].UpgradeWith(ctx, "kv", "kv@2", service.UpgradeOptions{})
+			rep, err := c.nodes[0].Upgrade(ctx, "kv", "kv@2", service.UpgradeOptions{})
 			if c.must(err); !slices.Equal(rep.Untried, []engine.NodeID{c.nodes[2].ID()}) {
 				c.t.Errorf("untried: %v", rep.Untried)
 			}

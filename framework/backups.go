@@ -22,8 +22,6 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-var _ service.Exporter = (*Node)(nil)
-
 // TakeSnapshot implements Service.
 func (n *Node) TakeSnapshot(ctx context.Context, group string) (service.SnapshotReport, error) {
 	return onOwnReplica(ctx, n, group, (*replica.Group).Snapshot)
@@ -57,7 +55,7 @@ func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.S
 	return n.fromLeader(ctx, group, w, (*replica.Group).Backup, (*peer.Peer).FetchBackup)
 }
 
-// Export implements service.Exporter.
+// Export implements Service.
 func (n *Node) Export(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
 	if group == service.SystemGroup {
 		return service.SnapshotReport{}, engine.ErrInvalid.Because("no program can replay group %q, which the nodes run themselves: see 'diarchy group snapshot save'", group)
@@ -94,7 +92,7 @@ func (n *Node) BackupHere(ctx context.Context, group string, w io.Writer) (servi
 	})
 }
 
-// Restore implements service.Restorer. It sends an archive to the group's leader. An archive can
+// Restore implements Service. It sends an archive to the group's leader. An archive can
 // be read only once, so the leader must confirm that it leads before the first byte is read. A
 // follower cannot confirm this: the leader that it names may still be starting.
 func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
@@ -127,8 +125,6 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 
 // The following methods serve the continuous backup (internal/app/archive).
 
-var _ service.Player = (*Node)(nil)
-
 // Replicas returns this node's replicas that run. [Node.Changed] tells of others. The node closes them.
 func (n *Node) Replicas() (running []*replica.Group) {
 	for _, r := range n.replicas.All().ByID {
@@ -142,7 +138,7 @@ func (n *Node) Replicas() (running []*replica.Group) {
 // ReportTakenOver sets [service.NodeInfo].TakenOver, which the cluster's health shows as a critical problem.
 func (n *Node) ReportTakenOver(is bool) { n.survey.Published.TakenOver.Store(is) }
 
-// Play implements service.Player. A node plays one export at a time, because each takes the room of a replica.
+// Play implements Service. A node plays one export at a time, because each takes the room of a replica.
 func (n *Node) Play(ctx context.Context, group string, export io.Reader, until service.Until, backup io.Writer) error {
 	if err := service.ValidName(group); err != nil {
 		return err

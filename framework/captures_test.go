@@ -242,7 +242,7 @@ func TestBackupAndTrialCostNoPause_extended(t *testing.T) {
 		})
 		r.expectLeaderCaptures(0)
 		r.writeDuring("a trial", func(ctx context.Context) error {
-			rep, err := r.leader.UpgradeWith(ctx, "notes", "plugin:notes@2", service.UpgradeOptions{DryRun: true})
+			rep, err := r.leader.Upgrade(ctx, "notes", "plugin:notes@2", service.UpgradeOptions{DryRun: true})
 			if err == nil && (rep.Trial.Commands == 0 || rep.Trial.Differing > 0 || len(rep.Untried) > 0) {
 				err = fmt.Errorf("%+v, untried: %v", rep.Trial, rep.Untried)
 			}

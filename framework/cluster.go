@@ -48,7 +48,7 @@ func (n *Node) Join(ctx context.Context, cluster engine.UUID) error {
 // name.
 func (n *Node) AwaitRegistered(ctx context.Context) error { return n.registration.Await(ctx) }
 
-// FinishUpgrade implements service.Releases.
+// FinishUpgrade implements Service.
 func (n *Node) FinishUpgrade(ctx context.Context) error {
 	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -56,9 +56,7 @@ func (n *Node) FinishUpgrade(ctx context.Context) error {
 	return n.router.ClientError(n.levels.Raise(ctx, true))
 }
 
-var _ service.Releases = (*Node)(nil)
-
-// ReleaseStatus implements service.Releases.
+// ReleaseStatus implements Service.
 func (n *Node) ReleaseStatus(ctx context.Context) (service.ReleaseStatus, error) {
 	n.catalogue.Renew(ctx)
 	s := n.views.Get().State
@@ -91,9 +89,7 @@ func (n *Node) ReleaseStatus(ctx context.Context) (service.ReleaseStatus, error)
 	return out, nil
 }
 
-var _ service.TerminationReserver = (*Node)(nil)
-
-// ReserveTermination implements service.TerminationReserver.
+// ReserveTermination implements Service.
 func (n *Node) ReserveTermination(ctx context.Context, node string, d time.Duration) (obstacles []string, err error) {
 	if d < time.Second || d > service.ReservationMax {
 		return nil, engine.ErrInvalid.Because("a reservation of %s: expected 1s to %s", d, service.ReservationMax)
@@ -130,7 +126,7 @@ func (n *Node) ReserveTermination(ctx context.Context, node string, d time.Durat
 	return nil, nil
 }
 
-// ReleaseTermination implements service.TerminationReserver.
+// ReleaseTermination implements Service.
 func (n *Node) ReleaseTermination(ctx context.Context, node string) error {
 	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
 	defer cancel()

@@ -57,7 +57,7 @@ func TestRequestsSayThatTheyWaitedForADeploy(t *testing.T) {
 		ctx := origin.Origin{Caller: "shop"}.In(r.ctx(time.Minute))
 		var all sync.WaitGroup
 		all.Go(func() {
-			if _, err := leader.UpgradeWith(ctx, "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil {
+			if _, err := leader.Upgrade(ctx, "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil {
 				t.Error(err)
 			}
 		})

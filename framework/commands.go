@@ -94,10 +94,8 @@ func (n *Node) OpenSession(ctx context.Context, group string, id service.Session
 	return err
 }
 
-var _ service.OwnedSessions = (*Node)(nil)
-
-// CloseSessionAs implements service.OwnedSessions.
-func (n *Node) CloseSessionAs(ctx context.Context, group string, id service.SessionID, owner service.Owner) error {
+// CloseSession implements Service.
+func (n *Node) CloseSession(ctx context.Context, group string, id service.SessionID, owner service.Owner) error {
 	q := &peerpb.SessionRequest{Id: id[:], Close: true, Owner: uint64(owner)}
 	return n.session(ctx, group, q, func(g *replica.Group) error { return g.CloseSessionAs(ctx, id, owner) })
 }
@@ -130,12 +128,10 @@ func askLeader[A any](ctx context.Context, n *Node, group string, changes bool,
 	})
 }
 
-var _ service.Keys = (*Node)(nil)
-
-// HonorsKeys implements service.Keys.
+// HonorsKeys implements Service.
 func (n *Node) HonorsKeys() bool { return n.views.Get().State.FeatureLevel() >= level.IdempotencyKeys }
 
-// CheckKeys implements service.Keys. Another node may have honored the same key before this one has heard of the level.
+// CheckKeys implements Service. Another node may have honored the same key before this one has heard of the level.
 func (n *Node) CheckKeys(ctx context.Context) error {
 	if !n.HonorsKeys() && !n.catalogue.Renew(ctx) {
 		return engine.ErrNoQuorum.Because("the group system cannot say now whether the cluster honors idempotency keys; retry")

@@ -44,7 +44,7 @@ type NodeConfig struct {
 	// Builtins has the NAME of every builtin:NAME that Machines knows. The node then gets no replica of a group with
 	// another built-in machine. If it is empty, the node may get one: that stores and votes, and executes nothing.
 	Builtins []string
-	// Deploy adds the machines that are deployed to the cluster (service.Deployer).
+	// Deploy adds the machines that are deployed to the cluster (see Node.PutProgram).
 	Deploy DeployConfig
 
 	// Members returns the nodes that gossip knows. This node may be one of them.

@@ -12,18 +12,13 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-var (
-	_ service.Consumers    = (*Node)(nil)
-	_ service.EventSkipper = (*Node)(nil)
-)
-
-// ListConsumers implements service.Consumers.
+// ListConsumers implements Service.
 func (n *Node) ListConsumers(ctx context.Context, group string) ([]service.ConsumerStatus, error) {
 	reply, err := n.routeConsumerRequest(ctx, group, inbound.ConsumerRequest{})
 	return reply.List, err
 }
 
-// ChangeConsumer implements service.Consumers.
+// ChangeConsumer implements Service.
 func (n *Node) ChangeConsumer(ctx context.Context, group string, c service.ConsumerChange) error {
 	if c.Op == service.ConsumerCreate && c.Topic == "" {
 		c.Prefix = true
@@ -35,7 +30,7 @@ func (n *Node) ChangeConsumer(ctx context.Context, group string, c service.Consu
 	return err
 }
 
-// SkipEvents implements service.EventSkipper.
+// SkipEvents implements Service.
 func (n *Node) SkipEvents(ctx context.Context, group, consumer string, through service.EventID) (dropped int, _ error) {
 	c := service.ConsumerChange{Op: service.ConsumerSkip, Consumer: consumer, Event: through}
 	if err := c.Validate(); err != nil {
@@ -45,7 +40,7 @@ func (n *Node) SkipEvents(ctx context.Context, group, consumer string, through s
 	return reply.Dropped, err
 }
 
-// FetchEvents implements service.Consumers.
+// FetchEvents implements Service.
 func (n *Node) FetchEvents(ctx context.Context, group string, f service.Fetch) (service.Delivery, error) {
 	if err := f.Validate(); err != nil {
 		return service.Delivery{}, err

@@ -247,7 +247,7 @@ func TestFullQueueRepeatsNoTrial(t *testing.T) {
 		n = r.form(1)[0]
 		r.create(n, "notes", 1)
 		r.propose(n, "notes", "first")
-		if _, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@2"); err != nil || starts.Load() != 2 {
+		if _, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil || starts.Load() != 2 {
 			t.Errorf("%d starts for a trial and a switch: %v", starts.Load(), err)
 		}
 	})

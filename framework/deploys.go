@@ -14,25 +14,23 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-var _ service.Deployer = (*Node)(nil)
-
-// PutProgram implements service.Deployer.
+// PutProgram implements Service.
 func (n *Node) PutProgram(ctx context.Context, group, by string, bundle io.Reader) (service.ProgramReport, error) {
 	rep, err := n.builds.Put(ctx, group, by, bundle)
 	return rep, n.router.ClientError(err)
 }
 
-// GetProgram implements service.Deployer.
+// GetProgram implements Service.
 func (n *Node) GetProgram(ctx context.Context, group, machine string, w io.Writer) error {
 	return n.router.ClientError(n.builds.Get(ctx, programs.Ref{Group: group, Machine: machine}, w))
 }
 
-// Programs implements service.Deployer.
+// Programs implements Service.
 func (n *Node) Programs(ctx context.Context, group string) (service.Programs, error) {
 	return n.builds.List(ctx, group)
 }
 
-// CopyProgram implements service.Copier.
+// CopyProgram implements Service.
 func (n *Node) CopyProgram(ctx context.Context, group, by, source, machine string) (service.ProgramReport, error) {
 	if err := n.builds.CheckRequest(ctx, group); err != nil {
 		return service.ProgramReport{}, err
@@ -41,9 +39,7 @@ func (n *Node) CopyProgram(ctx context.Context, group, by, source, machine strin
 	return rep, n.router.ClientError(err)
 }
 
-var _ service.Reverter = (*Node)(nil)
-
-// Revert implements service.Reverter.
+// Revert implements Service.
 func (n *Node) Revert(ctx context.Context, group string, o service.RevertOptions) (rep service.RevertReport, err error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -62,16 +58,14 @@ func (n *Node) Revert(ctx context.Context, group string, o service.RevertOptions
 	return rep, n.router.ClientError(err)
 }
 
-var _ service.Upgrader = (*Node)(nil)
-
-// RefusesDowngrades reports whether every leader refuses a lower version, at least if it is asked to. Once true, it stays so.
+// RefusesDowngrades implements Service.
 func (n *Node) RefusesDowngrades() bool {
 	return n.views.Get().State.FeatureLevel() >= level.RefusedDowngrades
 }
 
-// UpgradeWith implements service.Upgrader. If an answer is lost, it asks again. If the first
+// Upgrade implements Service. If an answer is lost, it asks again. If the first
 // request has committed the upgrade, the second request succeeds without another upgrade.
-func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {
+func (n *Node) Upgrade(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {
 	ctx, cancel := router.WithDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
 	t, err := n.catalogue.Resolve(ctx, group)

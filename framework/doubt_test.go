@@ -32,7 +32,7 @@ func TestRefusalDoesNotHideAnEarlierEffect(t *testing.T) {
 		return n.ChangeMembership(ctx, "notes", service.ChangeRequest{Op: engine.Remove, Node: n.name})
 	}
 	upgrade := func(ctx context.Context, n *rigNode) error {
-		_, err := n.UpgradeWith(ctx, "notes", "builtin:newer", service.UpgradeOptions{})
+		_, err := n.Upgrade(ctx, "notes", "builtin:newer", service.UpgradeOptions{})
 		return err
 	}
 	refusal := engine.ErrBusy.Because("the last cause")

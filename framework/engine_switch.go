@@ -23,9 +23,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/operation"
 )
 
-var _ service.Switcher = (*Node)(nil)
-
-// SwitchEngine implements service.Switcher. It only enters the switch into the catalogue. The replicas do the
+// SwitchEngine implements Service. It only enters the switch into the catalogue. The replicas do the
 // rest: see package engineswitch.
 func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchRequest) (service.SwitchReport, error) {
 	asking, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
@@ -182,8 +180,7 @@ func (n *Node) cancelSwitch(ctx context.Context, info *service.GroupInfo, r serv
 	return rep, n.router.ClientError(err)
 }
 
-// Purge removes from the nodes what the group's state machine has deleted: see docs/operating/deleting-data.md. A dry run
-// only reports. After ErrMaybe the purge is incomplete, and has to be repeated. After any other error nothing was deleted.
+// Purge implements Service.
 func (n *Node) Purge(ctx context.Context, group string, dryRun bool) (service.PurgeReport, error) {
 	return n.purger.Purge(ctx, group, dryRun)
 }

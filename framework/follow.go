@@ -13,9 +13,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-var _ service.Follower = (*Node)(nil)
-
-// TailFrom implements service.Follower.
+// TailFrom implements Service.
 func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, each func(service.TailEntry) error) error {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -53,7 +51,7 @@ func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, e
 	return n.followError(ctx, t, from.History, err)
 }
 
-// WaitAfter implements service.Follower.
+// WaitAfter implements Service.
 func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token) (service.Token, error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -86,12 +84,7 @@ func (n *Node) followError(ctx context.Context, t router.Target, seen engine.UUI
 	return n.router.ClientError(err)
 }
 
-var (
-	_ service.EventSource = (*Node)(nil)
-	_ service.Callers     = (*Node)(nil)
-)
-
-// NextEvents implements service.EventSource.
+// NextEvents implements Service.
 func (n *Node) NextEvents(ctx context.Context, group string, q service.EventQuery) (service.EventPage, error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -108,7 +101,7 @@ func (n *Node) NextEvents(ctx context.Context, group string, q service.EventQuer
 	return page, n.followError(ctx, t, q.After.History, err)
 }
 
-// AwaitCalls implements service.Callers.
+// AwaitCalls implements Service.
 func (n *Node) AwaitCalls(ctx context.Context, group string, c service.Calls) ([]service.CallEnd, error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -158,7 +151,7 @@ func unknownToAll(earlier, next []service.CallEnd) []service.CallEnd {
 	return both
 }
 
-// GiveUp implements service.Callers.
+// GiveUp implements Service.
 func (n *Node) GiveUp(ctx context.Context, group string, c service.Calls) (service.CallEnd, error) {
 	return askLeader(ctx, n, group, true,
 		func(g *replica.Group) (service.CallEnd, error) { return g.GiveUp(ctx, c) },
@@ -171,7 +164,7 @@ func (n *Node) GiveUp(ctx context.Context, group string, c service.Calls) (servi
 		})
 }
 
-// KeepAlive implements service.Callers.
+// KeepAlive implements Service.
 func (n *Node) KeepAlive(ctx context.Context, group string, session service.SessionID, owner service.Owner) error {
 	_, err := askLeader(ctx, n, group, false,
 		func(g *replica.Group) (*peerpb.Empty, error) { return nil, g.KeepAlive(ctx, session, owner) },

@@ -173,7 +173,7 @@ func checkPartialEngine(v *view.View, name string, d engine.Driver, g *catalogue
 	return catalogue.CheckSettled(v.State, name, g)
 }
 
-// CommandBytes is a group's limits.command_bytes, 0 if this node does not know the group.
+// CommandBytes implements Service.
 func (n *Node) CommandBytes(group string) int {
 	if g := n.views.Get().ByName[group]; g != nil {
 		return g.Limits.CommandBytes
@@ -181,7 +181,7 @@ func (n *Node) CommandBytes(group string) int {
 	return 0
 }
 
-// ResultBytes is a group's limits.result_bytes, 0 if this node does not know the group.
+// ResultBytes implements Service.
 func (n *Node) ResultBytes(group string) int {
 	if g := n.views.Get().ByName[group]; g != nil {
 		return g.Limits.ResultBytes

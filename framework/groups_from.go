@@ -19,9 +19,7 @@ import (
 // path of any deploy from there on, with the same checks of the key, and the same entries in the catalogue.
 // Once it is listed, nothing that happens to the source concerns it.
 
-var _ service.Copier = (*Node)(nil)
-
-// CreateGroupFrom implements service.Copier.
+// CreateGroupFrom implements Service.
 func (n *Node) CreateGroupFrom(ctx context.Context, spec service.GroupSpec, by, source string) (service.GroupInfo, error) {
 	info, err := n.createFrom(ctx, spec, by, source)
 	return info, n.router.ClientError(err)

@@ -219,7 +219,7 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 				t.Fatalf("try %d: %+v, %v", try, got, err)
 			}
 		}
-		if err := n.CloseSessionAs(r.ctx(5*time.Second), "notes", id, 0); err != nil {
+		if err := n.CloseSession(r.ctx(5*time.Second), "notes", id, 0); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, engine.ErrSessionExpired) {

@@ -13,24 +13,19 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-var (
-	_ service.Inspector = (*Node)(nil)
-	_ service.Selector  = (*Node)(nil)
-)
-
-// State implements service.Inspector.
+// State implements Service.
 func (n *Node) State(ctx context.Context, group string, q service.StateQuery) (service.State, error) {
 	found, err := n.inspect(ctx, group, inbound.Inspection{State: &q})
 	return found.State, err
 }
 
-// Activity implements service.Inspector.
+// Activity implements Service.
 func (n *Node) Activity(ctx context.Context, group string, q service.ActivityQuery) (service.Activity, error) {
 	found, err := n.inspect(ctx, group, inbound.Inspection{Activity: &q})
 	return found.Activity, err
 }
 
-// Select implements service.Selector.
+// Select implements Service.
 func (n *Node) Select(ctx context.Context, group string, q service.SelectQuery) (service.Selection, error) {
 	found, err := n.inspect(ctx, group, inbound.Inspection{Select: &q})
 	return found.Selection, err

@@ -11,11 +11,6 @@ import (
 	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
-var (
-	_ service.Drainer      = (*Node)(nil)
-	_ service.LeaderPlacer = (*Node)(nil)
-)
-
 // ChangeMembership implements Service. After an interruption, the same call can be made
 // again: it does what is still missing.
 func (n *Node) ChangeMembership(ctx context.Context, group string, r service.ChangeRequest) error {
@@ -52,7 +47,7 @@ func (n *Node) Transfer(ctx context.Context, group, toNode string) error {
 	return n.router.ClientError(n.mover.Transfer(ctx, t, to))
 }
 
-// DrainNode implements service.Drainer.
+// DrainNode implements Service.
 func (n *Node) DrainNode(ctx context.Context, r service.DrainRequest) (service.DrainReport, error) {
 	ctx, cancel := router.WithDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
@@ -61,7 +56,7 @@ func (n *Node) DrainNode(ctx context.Context, r service.DrainRequest) (service.D
 	return rep, n.router.ClientError(err)
 }
 
-// PlaceLeader implements service.LeaderPlacer.
+// PlaceLeader implements Service.
 func (n *Node) PlaceLeader(ctx context.Context, group string, at service.LeaderPlace) error {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -91,9 +86,7 @@ func (n *Node) PlaceLeader(ctx context.Context, group string, at service.LeaderP
 	return n.router.ClientError(err)
 }
 
-var _ service.Rebalancer = (*Node)(nil)
-
-// Rebalance implements service.Rebalancer.
+// Rebalance implements Service.
 func (n *Node) Rebalance(ctx context.Context, dryRun bool) (service.RebalanceReport, error) {
 	ctx, cancel := router.WithDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
@@ -101,12 +94,12 @@ func (n *Node) Rebalance(ctx context.Context, dryRun bool) (service.RebalanceRep
 	return rep, n.router.ClientError(err)
 }
 
-// SetAutoMoves implements service.Rebalancer.
+// SetAutoMoves implements Service.
 func (n *Node) SetAutoMoves(ctx context.Context, on bool) error {
 	return n.changeSetting(ctx, "automatic moves", level.Rebalancing, catalogue.Command{Op: catalogue.OpAutoMoves, Cancel: !on})
 }
 
-// SetTied implements service.Rebalancer.
+// SetTied implements Service.
 func (n *Node) SetTied(ctx context.Context, group string, tied bool) error {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {

@@ -102,7 +102,7 @@ func (g *hookedGroup) restore(through *rigNode, backup []byte) error {
 }
 
 func (g *hookedGroup) upgrade(through *rigNode, machine string) (service.UpgradeReport, error) {
-	return through.UpgradeWith(g.ctx(5*time.Minute), "notes", machine, service.UpgradeOptions{})
+	return through.Upgrade(g.ctx(5*time.Minute), "notes", machine, service.UpgradeOptions{})
 }
 
 func (g *hookedGroup) status(n *rigNode) service.ReplicaStatus {
@@ -336,7 +336,7 @@ func TestUpgradeDoesNotBelieveAReplay_extended(t *testing.T) {
 			return nil
 		})
 		g.refusesSnapshots.Store(true)
-		_, err = n.UpgradeWith(g.ctx(time.Minute), "alone", "builtin:notes2", service.UpgradeOptions{})
+		_, err = n.Upgrade(g.ctx(time.Minute), "alone", "builtin:notes2", service.UpgradeOptions{})
 		g.must(err)
 		g.stop(n.name)
 		n = g.start(n.name)
@@ -345,7 +345,7 @@ func TestUpgradeDoesNotBelieveAReplay_extended(t *testing.T) {
 			return s.Role == "leader" && s.Machine.Version != "" && s.Machine.Machine == "builtin:notes"
 		})
 		g.refusesSnapshots.Store(false)
-		_, err = n.UpgradeWith(g.ctx(time.Minute), "alone", "builtin:notes", service.UpgradeOptions{})
+		_, err = n.Upgrade(g.ctx(time.Minute), "alone", "builtin:notes", service.UpgradeOptions{})
 		g.must(err)
 		g.propose(n, "alone", "b")
 		if s, _ := n.LocalStatus("alone"); s.Machine.Machine != "builtin:notes" {

@@ -98,7 +98,10 @@ func TestBalancingLeavesAnUpgradesLeaderAlone_extended(t *testing.T) {
 		r.propose(first, "notes", "one")
 		time.Sleep(longEnough) // in the bubble: the leaders are balanced
 		upgraded, ctx := make(chan error, 1), r.ctx(time.Minute)
-		go func() { _, err := first.Upgrade(ctx, "notes", "plugin:next"); upgraded <- err }()
+		go func() {
+			_, err := first.Upgrade(ctx, "notes", "plugin:next", service.UpgradeOptions{})
+			upgraded <- err
+		}()
 		r.eventually("the trial has begun", trying.Load)
 		leader := r.leaderOf(first, "notes")
 		for _, name := range []string{"a", "b"} {

@@ -104,7 +104,7 @@ func (r *deployRig) deploy(program string) (machine string) {
 	if list.Machine == "" {
 		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "notes", Machine: rep.Machine, Replicas: 3})
 	} else {
-		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
+		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine, service.UpgradeOptions{})
 	}
 	r.must(err)
 	r.propose(r.nodes[0], "notes", program)
@@ -145,7 +145,7 @@ func TestEachNodeChecksTheKey_extended(t *testing.T) {
 		}
 		// The other members have that file, but the catalogue does not list it.
 		_, second := ann.Bundle("notes", "1", "second")
-		if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", second); !errors.Is(err, engine.ErrInvalid) {
+		if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", second, service.UpgradeOptions{}); !errors.Is(err, engine.ErrInvalid) {
 			t.Errorf("an upgrade to a program that was refused: %v", err)
 		}
 		if _, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "other", Machine: first}); !errors.Is(err, engine.ErrInvalid) {
@@ -189,7 +189,7 @@ func TestEachTrialChecksTheKey(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		refused := func(machine, want string) {
 			t.Helper()
-			if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", machine); !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), want) {
+			if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", machine, service.UpgradeOptions{}); !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v; expected %q", err, want)
 			}
 		}
@@ -281,9 +281,9 @@ func TestCatalogueLearnsOfEachProgramThatRuns_extended(t *testing.T) {
 		r.must(err)
 		r.stop("n2")
 		r.stop("n3")
-		_, err = r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", second.Machine)
+		_, err = r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", second.Machine, service.UpgradeOptions{})
 		r.must(err)
-		if _, err := r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", first.Machine); !errors.Is(err, engine.ErrNoQuorum) {
+		if _, err := r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", first.Machine, service.UpgradeOptions{}); !errors.Is(err, engine.ErrNoQuorum) {
 			t.Errorf("a second upgrade that the catalogue misses: %v", err)
 		}
 	})
@@ -306,7 +306,7 @@ func TestQuietGroupDropsItsPrograms_long(t *testing.T) {
 		r.must(r.nodes[0].Replace(r.ctx(time.Minute), "notes", "n3", "n4", false))
 		r.runs(list.Machine, fresh, r.restart(1))
 		oldest := list.Programs[0].Machine
-		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", oldest)
+		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", oldest, service.UpgradeOptions{})
 		r.must(err)
 		r.runs(oldest, fresh)
 	})
@@ -430,7 +430,7 @@ func TestDeployingNeedsItsLevel(t *testing.T) {
 		r.create(r.nodes[0], "notes", 3)
 		rep, put := r.put(ann, "notes", "first")
 		_, created := r.nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "other", Machine: rep.Machine})
-		_, upgraded := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
+		_, upgraded := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine, service.UpgradeOptions{})
 		for _, err := range []error{put, created, upgraded} {
 			if !errors.Is(err, engine.ErrUnsupported) || len(programFiles(r.nodes[0])) > 0 {
 				t.Errorf("%v, and the files %v", err, programFiles(r.nodes[0]))

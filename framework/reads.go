@@ -11,8 +11,6 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-var _ service.AsyncReader = (*Node)(nil)
-
 // Query implements Service.
 func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a service.Answer, err error) {
 	ctx, watch := n.reporter.begin(ctx, group)
@@ -28,7 +26,7 @@ func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a 
 	return a, err
 }
 
-// QueryAsync implements service.AsyncReader.
+// QueryAsync implements Service.
 func (n *Node) QueryAsync(parent context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
 	ctx, watch := n.reporter.begin(parent, group)
 	b := router.ReadBatch{Requests: queries, Done: watch.addReads(queries, done)}

@@ -122,11 +122,11 @@ func TestFirstCommandHaltsARecreatedGroup(t *testing.T) {
 		s, err := n.LocalStatus("orders")
 		c.must(err)
 		at := s.Machine.Halted.Number
-		err = n.ResolveDropping(c.ctx(time.Minute), "orders", service.Resolution{At: at, Upgrade: "plugin:again@2"}, nil)
+		err = n.Resolve(c.ctx(time.Minute), "orders", service.Resolution{At: at, Upgrade: "plugin:again@2"})
 		if !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "as well") {
 			t.Fatalf("a build with the same bug: %v", err)
 		}
-		c.must(n.ResolveDropping(c.ctx(time.Minute), "orders", service.Resolution{At: at, Skip: true}, nil))
+		c.must(n.Resolve(c.ctx(time.Minute), "orders", service.Resolution{At: at, Skip: true}))
 		if next := c.next("a"); at <= 1 || next != at+1 {
 			t.Errorf("%d follows the skipped command %d", next, at)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-// ResolveDropping implements service.Upgrader.
-func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Resolution, fields []string) error {
+// Resolve implements Service.
+func (n *Node) Resolve(ctx context.Context, group string, r service.Resolution, dropFields ...string) error {
 	limit := changeTimeout
 	if r.Upgrade != "" {
 		limit = replaceTimeout
@@ -26,12 +26,12 @@ func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Reso
 	}
 	_, err = router.ToLeader(ctx, n.router, t,
 		func(g *replica.Group) (struct{}, error) {
-			return struct{}{}, n.rollout.Resolve(ctx, t.Info.ID, g, r, fields)
+			return struct{}{}, n.rollout.Resolve(ctx, t.Info.ID, g, r, dropFields)
 		},
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{
-				Group: t.Info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss,
+				Group: t.Info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: dropFields, AcceptLoss: r.AcceptLoss,
 				AllowDowngrade: r.AllowDowngrade, RefuseDowngrade: !r.AllowDowngrade,
 			})
 			return struct{}{}, p.CallError(err, true, sent.Load())
@@ -60,9 +60,7 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 	return err
 }
 
-var _ service.Accepter = (*Node)(nil)
-
-// Accept implements service.Accepter.
+// Accept implements Service.
 func (n *Node) Accept(ctx context.Context, group string) error {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -80,9 +78,7 @@ func (n *Node) Accept(ctx context.Context, group string) error {
 	return n.router.ClientError(err)
 }
 
-var _ service.StateChecker = (*Node)(nil)
-
-// CheckStates implements service.StateChecker.
+// CheckStates implements Service.
 func (n *Node) CheckStates(ctx context.Context, group string) (service.StateReport, error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
@@ -101,9 +97,7 @@ func (n *Node) CheckStates(ctx context.Context, group string) (service.StateRepo
 	return rep, n.router.ClientError(err)
 }
 
-var _ service.Shrinker = (*Node)(nil)
-
-// Shrink implements service.Shrinker.
+// Shrink implements Service.
 func (n *Node) Shrink(ctx context.Context, group, node string) (service.ShrinkReport, error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {

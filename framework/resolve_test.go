@@ -57,12 +57,12 @@ func TestHaltedGroupIsResolvedThroughAnyNode(t *testing.T) {
 			if _, err := n.Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("more")}); !errors.Is(err, engine.ErrHalted) || engine.HappenedOf(err) != engine.No {
 				t.Errorf("%s: %v", n.name, err)
 			}
-			if err := n.ResolveDropping(r.ctx(15*time.Second), "orders", service.Resolution{At: 1, Skip: true}, nil); !errors.Is(err, engine.ErrConflict) {
+			if err := n.Resolve(r.ctx(15*time.Second), "orders", service.Resolution{At: 1, Skip: true}); !errors.Is(err, engine.ErrConflict) {
 				t.Errorf("%s: another command: %v", n.name, err)
 			}
 		}
 		i := slices.IndexFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role != "leader" })
-		if err := nodes[i].ResolveDropping(r.ctx(15*time.Second), "orders", service.Resolution{At: 2, Skip: true}, nil); err != nil {
+		if err := nodes[i].Resolve(r.ctx(15*time.Second), "orders", service.Resolution{At: 2, Skip: true}); err != nil {
 			t.Fatal(err)
 		}
 		r.propose(nodes[0], "orders", "after")
@@ -114,14 +114,14 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 			"plugin:notes@2": followers[0].name + " rejected the new version",
 			"plugin:notes@3": "there is no machine plugin:notes@3",
 		} {
-			err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: machine}, nil)
+			err := followers[1].Resolve(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: machine})
 			if !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No || !strings.Contains(fmt.Sprint(err), says) {
 				t.Errorf("%s: %v", machine, err)
 			}
 		}
 		all("halted")
 		o.lack("", "")
-		if err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: "plugin:notes@2"}, nil); err != nil {
+		if err := followers[1].Resolve(r.ctx(20*time.Second), "orders", service.Resolution{At: 2, Upgrade: "plugin:notes@2"}); err != nil {
 			t.Fatal(err)
 		}
 		all("running")
@@ -146,11 +146,11 @@ func TestSkipWithoutAMemberNeedsConsentThroughAnyNode(t *testing.T) {
 		})
 		followers := slices.DeleteFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role == "leader" })
 		r.stop(followers[0].name)
-		err := followers[1].ResolveDropping(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true}, nil)
+		err := followers[1].Resolve(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true})
 		if !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "node "+followers[0].name+" does not answer") {
 			t.Fatal(err)
 		}
-		r.must(followers[1].ResolveDropping(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true, AcceptLoss: true}, nil))
+		r.must(followers[1].Resolve(r.ctx(time.Minute), "orders", service.Resolution{At: 1, Skip: true, AcceptLoss: true}))
 		r.propose(followers[1], "orders", "after")
 	})
 }

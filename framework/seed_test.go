@@ -124,7 +124,7 @@ func (g *couponGroup) issue(when string, isSecret bool) {
 
 func (g *couponGroup) upgradeTo(machine string, o service.UpgradeOptions) service.UpgradeReport {
 	g.t.Helper()
-	rep, err := g.nodes[1].UpgradeWith(g.ctx(5*time.Minute), "coupons", "builtin:"+machine, o)
+	rep, err := g.nodes[1].Upgrade(g.ctx(5*time.Minute), "coupons", "builtin:"+machine, o)
 	g.must(err)
 	return rep
 }
@@ -242,7 +242,7 @@ func TestRepairsKeepTheSeed(t *testing.T) {
 		g.issue("in a new group", true)
 		_, _ = g.nodes[0].Propose(g.ctx(15*time.Second), "coupons", service.Command{Data: issueCoupon.MustEncode("deadly")})
 		time.Sleep(time.Minute) // until all replicas have halted
-		g.must(g.nodes[0].ResolveDropping(g.ctx(time.Minute), "coupons", service.Resolution{At: 2, Upgrade: "builtin:mended"}, nil))
+		g.must(g.nodes[0].Resolve(g.ctx(time.Minute), "coupons", service.Resolution{At: 2, Upgrade: "builtin:mended"}))
 		g.eventually("the command is executed", func() bool { g.issued = g.listOn(g.nodes[0]); return len(g.issued) == 2 })
 		g.issue("after a decision", true)
 		time.Sleep(10 * time.Second) // for the snapshot, from which the replay passes the next upgrade and its seed

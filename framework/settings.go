@@ -13,9 +13,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/health"
 )
 
-var _ service.Quotas = (*Node)(nil)
-
-// SetQuota implements service.Quotas. It changes the catalogue, and waits until the group's leader has
+// SetQuota implements Service. It changes the catalogue, and waits until the group's leader has
 // carried the change into the group's log.
 func (n *Node) SetQuota(ctx context.Context, group string, bytes int64) error {
 	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
@@ -59,12 +57,10 @@ func (n *Node) changeThroughLog(ctx context.Context, group, what string, c catal
 	return engine.ErrMaybe.Because("%s is stored, and takes effect as soon as group %q executes commands: see 'diarchy group status %s'", what, group, group)
 }
 
-var _ service.LimitSetter = (*Node)(nil)
-
 // hinderRestart are the problems with which replicas may fail to save their state.
 var hinderRestart = []string{"snapshots-fail", "no-room", "disk-full", "stands-aside"}
 
-// SetLimits implements service.LimitSetter, in the way of SetQuota.
+// SetLimits implements Service, in the way of SetQuota.
 func (n *Node) SetLimits(ctx context.Context, group string, change service.Limits) error {
 	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -91,12 +87,10 @@ func (n *Node) SetLimits(ctx context.Context, group string, change service.Limit
 // haveSameFixedLimits reports whether two groups differ only in limits that can change.
 func haveSameFixedLimits(a, b service.Limits) bool { return a.With(b) == b.With(a).With(b) }
 
-var _ service.CrashPolicies = (*Node)(nil)
-
 // skipping names the feature of level.Skips in errors.
 const skipping = "skipping commands that crash the machine"
 
-// SetOnCrash implements service.CrashPolicies. It changes the catalogue, and waits until the group's
+// SetOnCrash implements Service. It changes the catalogue, and waits until the group's
 // replicas have seen the change.
 func (n *Node) SetOnCrash(ctx context.Context, group string, do service.OnCrash) error {
 	if err := do.Validate(); err != nil {

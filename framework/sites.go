@@ -18,9 +18,7 @@ import (
 // This file has the settings of a cluster that spans sites. Package placer makes the moves that follow from them,
 // and package failover has what happens when a site is lost.
 
-var _ service.Sites = (*Node)(nil)
-
-// SetStandby implements service.Sites.
+// SetStandby implements Service.
 func (n *Node) SetStandby(ctx context.Context, zones []string, keepTied bool) error {
 	if err := n.awaitReturn(ctx, zones); err != nil {
 		return err
@@ -80,12 +78,12 @@ func (n *Node) stillAway(ctx context.Context, zones []string) (silent, unaware [
 	return silent, unaware
 }
 
-// SetLeaderZones implements service.Sites.
+// SetLeaderZones implements Service.
 func (n *Node) SetLeaderZones(ctx context.Context, zones []string) error {
 	return n.changeSetting(ctx, "a default place for leaders", level.Sites, catalogue.Command{Op: catalogue.OpLeaderZones, Zones: zones})
 }
 
-// TakeOver implements service.Sites.
+// TakeOver implements Service.
 func (n *Node) TakeOver(ctx context.Context, acceptLoss bool) (service.TakeOverReport, error) {
 	ctx, cancel := router.WithDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()

@@ -138,17 +138,17 @@ func TestBackupLargerThanTheNodeIsRefused(t *testing.T) {
 func TestUpgradeNeedsMemoryOnEveryReplica_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c, _ := newFullCluster(t, name, newKV, 12, 12, 7)
-		_, err := c.nodes[0].UpgradeWith(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{})
+		_, err := c.nodes[0].Upgrade(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{})
 		if !errors.Is(err, engine.ErrNoRoom) || !strings.Contains(err.Error(), "n3 has too little memory") {
 			t.Errorf("got %v", err)
 		}
 		c.heaps[2].limit.Store(12 << 20) // two copies fit, but not the three of a rehearsal
-		rep, err := c.nodes[0].UpgradeWith(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{DryRun: true})
+		rep, err := c.nodes[0].Upgrade(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{DryRun: true})
 		c.must(err)
 		if !strings.Contains(fmt.Sprint(rep.Trial.Differences), "no command was executed again") {
 			t.Errorf("the dry run reports %+v", rep.Trial)
 		}
-		_, err = c.nodes[0].UpgradeWith(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{})
+		_, err = c.nodes[0].Upgrade(t.Context(), "kv", "plugin:kv@2", service.UpgradeOptions{})
 		c.must(err)
 		c.awaitWell()
 	})

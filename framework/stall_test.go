@@ -29,7 +29,7 @@ func (r *deskRig) follower() (name string) {
 }
 
 // tailFromNow begins a tail that cannot move to another replica. It ends with errHeard at its first command.
-func tailFromNow(ctx context.Context, f service.Follower, group string) <-chan error {
+func tailFromNow(ctx context.Context, f service.Service, group string) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		ended <- f.TailFrom(ctx, group, service.Token{}, func(service.TailEntry) error { return errHeard })

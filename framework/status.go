@@ -99,8 +99,7 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 	return out, nil
 }
 
-// Incarnation returns the incarnation of the system group that this node's catalogue records. It is 0 until the first
-// failover or forced recovery of that group, and rises with each. It does not block.
+// Incarnation implements Service.
 func (n *Node) Incarnation() uint32 {
 	if g := n.views.Get().ByName[service.SystemGroup]; g != nil {
 		return g.Incarnation
@@ -154,14 +153,12 @@ func (n *Node) AwaitLeading(ctx context.Context, group string, known engine.Term
 	}
 }
 
-var _ service.Health = (*Node)(nil)
-
-// ClusterHealth implements service.Health.
+// ClusterHealth implements Service.
 func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error) {
 	return n.monitor.ClusterHealth(ctx)
 }
 
-// Unready implements service.Health.
+// Unready implements Service.
 func (n *Node) Unready(ctx context.Context, q service.Question) []string {
 	return n.monitor.Unready(ctx, q)
 }

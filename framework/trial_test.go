@@ -92,7 +92,7 @@ func TestUnsafeUpgradeIsRefused(t *testing.T) {
 			"one":     "an invariant is broken: 2 notes",
 			"late":    "at the switch, on the state of that moment: an invariant is broken: 2 notes",
 		} {
-			_, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{})
+			_, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{})
 			if err == nil || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", version, err)
 			}
@@ -108,7 +108,7 @@ func TestDryRunOfAnUpgrade(t *testing.T) {
 			"one":     "[with the group's state, an invariant is broken: 2 notes] 2 0",
 			"three":   "[after command 2, `b`, an invariant is broken: 4 notes] 2 0",
 		} {
-			rep, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true})
+			rep, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true})
 			if err != nil || rep.Number != 0 || !rep.Trial.FieldsCompared || !rep.Trial.InvariantChecked ||
 				!strings.Contains(fmt.Sprint(rep.Trial), want) {
 				t.Errorf("%s: %v, %v", version, rep.Trial, err)
@@ -120,7 +120,7 @@ func TestDryRunOfAnUpgrade(t *testing.T) {
 func TestGroupReturnsToTheStateBeforeAnUpgrade(t *testing.T) {
 	withTwoNotes(t, func(t *testing.T, r *rig, n *rigNode) {
 		upgrade := func(machine, drop string) (kept string) {
-			rep, err := n.UpgradeWith(r.ctx(time.Minute), "notes", machine, service.UpgradeOptions{DropFields: []string{drop}})
+			rep, err := n.Upgrade(r.ctx(time.Minute), "notes", machine, service.UpgradeOptions{DropFields: []string{drop}})
 			r.must(err)
 			_, kept, _ = strings.Cut(rep.Kept, ":")
 			return kept

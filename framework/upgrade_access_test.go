@@ -29,7 +29,7 @@ func TestRollbackLocksNoTokenOut_extended(t *testing.T) {
 		}
 		rollBackWith := func(rules ...service.AccessRule) error {
 			r.must(n.SetAccess(r.ctx(time.Minute), service.Grant{Name: "shop", Certificate: "client/shop", Rules: rules}))
-			_, err := n.Upgrade(r.ctx(time.Minute), "notes", untyped)
+			_, err := n.Upgrade(r.ctx(time.Minute), "notes", untyped, service.UpgradeOptions{})
 			r.must(n.RemoveAccess(r.ctx(time.Minute), "shop"))
 			return err
 		}

@@ -81,18 +81,18 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 			runs(f, "1", "running") // the upgrade tries the new machine only on nodes whose old machine runs
 		}
 		o.lack(followers[0].name, "plugin:notes@2")
-		_, err = others[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
+		_, err = others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
 		if !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), followers[0].name) || !strings.Contains(err.Error(), "there is no machine plugin:notes@2") {
 			t.Errorf("one replica lacks it: %v", err)
 		}
 		away := followers[1]
 		r.stop(away.name)
 		o.lack("", "")
-		rep, err := others[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
+		rep, err := others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{})
 		if err != nil || rep.Version != "2" || rep.Number != 1 || !slices.Equal(rep.Untried, []engine.NodeID{away.id}) {
 			t.Fatalf("%+v, %v", rep, err)
 		}
-		if again, err := nodes[0].UpgradeWith(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil || again.Version != "2" || again.Number != 0 {
+		if again, err := nodes[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2", service.UpgradeOptions{}); err != nil || again.Version != "2" || again.Number != 0 {
 			t.Errorf("asked again: %+v, %v", again, err)
 		}
 		r.propose(others[0], "notes", "new")

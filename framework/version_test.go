@@ -39,7 +39,7 @@ func TestRestoreOfNewerVersion(t *testing.T) {
 		r.propose(nodes[0], "new", "saved")
 		r.propose(nodes[0], "old", "kept")
 		var archive bytes.Buffer
-		if _, err := nodes[0].UpgradeWith(ctx, "new", "plugin:notes@2", service.UpgradeOptions{}); err != nil {
+		if _, err := nodes[0].Upgrade(ctx, "new", "plugin:notes@2", service.UpgradeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := nodes[0].Backup(ctx, "new", &archive); err != nil {
@@ -113,7 +113,7 @@ func TestDowngradeIsRefused(t *testing.T) {
 		r, nodes, all := withVersion2(t)
 		for _, n := range nodes {
 			for _, o := range []service.UpgradeOptions{{}, {DryRun: true}} {
-				if _, err := n.UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@1", o); !isRefusedDowngrade(err) {
+				if _, err := n.Upgrade(r.ctx(time.Minute), "orders", "plugin:notes@1", o); !isRefusedDowngrade(err) {
 					t.Fatalf("through %s with %+v: %v", n.name, o, err)
 				}
 			}
@@ -121,7 +121,7 @@ func TestDowngradeIsRefused(t *testing.T) {
 		all("2", "running")
 		for _, n := range nodes {
 			for _, version := range []string{"1", "2"} {
-				_, err := n.UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@"+version, service.UpgradeOptions{AllowDowngrade: true})
+				_, err := n.Upgrade(r.ctx(time.Minute), "orders", "plugin:notes@"+version, service.UpgradeOptions{AllowDowngrade: true})
 				r.must(err)
 				all(version, "running")
 			}
@@ -136,14 +136,14 @@ func TestDowngradeOfAHaltedGroupIsRefused(t *testing.T) {
 		all("2", "halted")
 		back := service.Resolution{At: 2, Upgrade: "plugin:notes@1"}
 		for _, n := range nodes {
-			if err := n.ResolveDropping(r.ctx(time.Minute), "orders", back, nil); !isRefusedDowngrade(err) {
+			if err := n.Resolve(r.ctx(time.Minute), "orders", back); !isRefusedDowngrade(err) {
 				t.Fatalf("through %s: %v", n.name, err)
 			}
 		}
 		back.AllowDowngrade = true
-		r.must(nodes[0].ResolveDropping(r.ctx(time.Minute), "orders", back, nil))
+		r.must(nodes[0].Resolve(r.ctx(time.Minute), "orders", back))
 		all("1", "running")
-		if _, err := nodes[0].UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@2", service.UpgradeOptions{}); !isRefusedReturn(err) {
+		if _, err := nodes[0].Upgrade(r.ctx(time.Minute), "orders", "plugin:notes@2", service.UpgradeOptions{}); !isRefusedReturn(err) {
 			t.Errorf("forward again: %v", err)
 		}
 	})
@@ -170,14 +170,14 @@ func rememberWriters(t *testing.T, r *rig) {
 	r.must(err)
 	upgrade := func(version string) {
 		t.Helper()
-		_, err := n.UpgradeWith(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{})
+		_, err := n.Upgrade(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{})
 		r.must(err)
 	}
 	expectRefused := func(when string, want ...string) {
 		t.Helper()
 		var got []string
 		for _, version := range []string{"red", "green", "blue"} {
-			if _, err := n.UpgradeWith(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true}); isRefusedReturn(err) {
+			if _, err := n.Upgrade(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true}); isRefusedReturn(err) {
 				got = append(got, version)
 			} else {
 				r.must(err)
@@ -207,7 +207,7 @@ func rememberWriters(t *testing.T, r *rig) {
 	r.read(n, "copy")
 	_, err = n.Restore(ctx, "copy", &archive, service.RestoreOptions{})
 	r.must(err)
-	if _, err := n.UpgradeWith(ctx, "copy", "plugin:notes@red", service.UpgradeOptions{}); !isRefusedReturn(err) {
+	if _, err := n.Upgrade(ctx, "copy", "plugin:notes@red", service.UpgradeOptions{}); !isRefusedReturn(err) {
 		t.Errorf("after a restore into another group: %v", err)
 	}
 }
@@ -252,11 +252,11 @@ func upgradeAfterSkip(t *testing.T, awaitsLeader bool) {
 				return s.Machine.State != "halted"
 			})
 		})
-		r.must(n.ResolveDropping(ctx, "orders", service.Resolution{At: 2, Skip: true}, nil))
+		r.must(n.Resolve(ctx, "orders", service.Resolution{At: 2, Skip: true}))
 		if awaitsLeader { // followers hear of the decision later
 			r.read(n, "orders")
 		}
-		if rep, err := n.UpgradeWith(ctx, "orders", "plugin:notes@3", service.UpgradeOptions{}); err != nil || len(rep.Untried) > 0 {
+		if rep, err := n.Upgrade(ctx, "orders", "plugin:notes@3", service.UpgradeOptions{}); err != nil || len(rep.Untried) > 0 {
 			t.Errorf("not tried on %v: %v", rep.Untried, err)
 		}
 	})

@@ -352,7 +352,7 @@ func (s *Server) checkData(ctx context.Context, who sender, p permission, group 
 
 // closeSession closes a session, unless it is another caller's.
 func (s *Server) closeSession(ctx context.Context, who sender, group string, id service.SessionID) error {
-	return s.opt.sessions.CloseSessionAs(ctx, group, id, who.owner)
+	return s.svc.CloseSession(ctx, group, id, who.owner)
 }
 
 // errAccessChanged ends the running requests of a sender whose rights have changed.

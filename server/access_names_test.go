@@ -97,7 +97,7 @@ func TestNamesOfARule(t *testing.T) {
 		{machines{keys}, writer, string(kv.Put("buy,cancel", nil, 0)), engine.ErrDenied},
 		{machines{keys}, writer, string(kv.Txn{If: []kv.Guard{kv.Exists("a/1")}}.Command()), engine.ErrDenied},
 	} {
-		s := newServer(t, Config{Service: reportedMachines{servertest.New(1).Node(0), c.machines}})
+		s := newServer(t, Config{Service: reportedMachines{servertest.New(t, 1).Node(0), c.machines}})
 		if err := s.checkData(t.Context(), who, c.p, "orders", []byte(c.request)); !errors.Is(err, c.want) {
 			t.Errorf("%q on %+v: %v, want %v", c.request, c.machines, err, c.want)
 		}

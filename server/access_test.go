@@ -54,7 +54,7 @@ func TestPermissionTable(t *testing.T) {
 		{"query:*:price", withRule(service.MayQuery, "*", "price")},
 		{"consume:*", withRule(service.MayConsume, "*", "")},
 	}
-	s := newServer(t, Config{Service: servertest.New(1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
+	s := newServer(t, Config{Service: servertest.New(t, 1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
 	rows := []string{}
 	row := func(what string, n need) {
 		line := fmt.Sprintf("%-50s", what)
@@ -114,7 +114,7 @@ func newServer(t *testing.T, c Config) *Server {
 // TestOtherGroupsAndKeysAreRefused calls each route and method that the table allows only for some
 // groups or keys. Requests for a group or key without access must be refused.
 func TestOtherGroupsAndKeysAreRefused(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{
 		{Right: service.MayAdmin, Groups: "stock"}, {Right: service.MayWrite, Groups: servertest.GroupName, Keys: "a/"},
 	}})
@@ -203,7 +203,7 @@ func TestOtherGroupsAndKeysAreRefused(t *testing.T) {
 }
 
 func TestKeysOfARule(t *testing.T) {
-	c := servertest.New(1)
+	c := servertest.New(t, 1)
 	s := newServer(t, Config{Service: c.Node(0)})
 	who := withRule(service.MayWrite, "*", "a/")
 	who.rules = append(who.rules, service.AccessRule{Right: service.MayRead, Groups: "orders", Keys: "b/"})
@@ -231,7 +231,7 @@ func TestKeysOfARule(t *testing.T) {
 			t.Errorf("%q: %v, expected allowed %v", q.data, err, q.ok)
 		}
 	}
-	c.MachineName("ledger")
+	c.ReportMachine(func(m *service.MachineStatus) { m.Name = "ledger" })
 	if s := newServer(t, Config{Service: c.Node(0)}); s.checkKeys(t.Context(), who, "orders", put("a/1")) == nil {
 		t.Error("a rule for keys allows a command of another machine")
 	}

@@ -22,7 +22,7 @@ import (
 
 func TestAudit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "audit.log")
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set()
 	s, err := New(Config{Service: rules, AdminToken: "admin", ReadToken: "reader", AuditFile: file})
 	if err != nil {
@@ -67,9 +67,9 @@ func TestAudit(t *testing.T) {
 		{"client.token_file", "DestroyGroup", `{"group":"orders","confirm":"order"}`, "orders"},
 		{"client.token_file", "PUT /v1/groups/orders/snapshot", "", "backup"},
 		{"client.readonly_token_file", "DestroyGroup", "", "read-only"},
-		{"client.token_file", "ResumeConsumer", `{"group":"orders"}`, "consumers"},
-		{"client.token_file", "POST /v1/groups/orders/consumers/c/resume", `{"lastEvent":"7"}`, "consumers"},
-		{"client.token_file", "POST /v1/groups/orders/consumers/c/skip", `{"through":"7"}`, "consumers"},
+		{"client.token_file", "ResumeConsumer", `{"group":"orders"}`, "a name is empty"},
+		{"client.token_file", "POST /v1/groups/orders/consumers/c/resume", `{"lastEvent":"7"}`, "not an event id"},
+		{"client.token_file", "POST /v1/groups/orders/consumers/c/skip", `{"through":"7"}`, "not an event id"},
 	} {
 		r := lines[i]
 		if r.What != want.what || r.Refused != (i == 3) || string(r.Request) != want.request || !strings.Contains(r.Result, want.result) ||
@@ -98,7 +98,7 @@ func recordsIn(t *testing.T, file string) (out []auditRecord) {
 func TestAuditHasRefusedAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "audit.log")
-		rules := &fakeRules{Node: servertest.New(1).Node(0)}
+		rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayAdmin, Groups: "stock"}}})
 		s := newServer(t, Config{Service: rules, AdminToken: "admin", AuditFile: file})
 		const json = "application/json"
@@ -210,7 +210,7 @@ func TestNoCallerFillsTheAuditQueue(t *testing.T) {
 func TestMalformedAttemptsAreRefusedOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "audit.log")
-		rules := &fakeRules{Node: servertest.New(1).Node(0)}
+		rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayAdmin, Groups: "stock"}}})
 		s := newServer(t, Config{Service: rules, AdminToken: "admin", AuditFile: file})
 		ask(s, "POST", "DestroyGroup", "", "application/x-www-form-urlencoded", "x")

@@ -60,7 +60,7 @@ func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 		for i := range asked {
 			asked[i].AnswerBytes, asked[i].Client = each, r.b.tab.client
 		}
-		r.b.s.opt.reader.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
+		r.b.s.svc.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
 			if !sure && r.b.s.needsMoreRoom(r.group, each, err) {
 				r.b.askAgain(repeat{r, started[i], asked[i]})
 			} else {

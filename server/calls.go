@@ -27,9 +27,6 @@ const (
 
 // openSession opens a session for the sender.
 func (s *Server) openSession(ctx context.Context, who sender, group string, id service.SessionID, ordered bool, timeout time.Duration) error {
-	if _, err := s.opt.callers.get(); err != nil && timeout != 0 {
-		return err
-	}
 	o := service.SessionOptions{Ordered: ordered, Owner: who.owner, Timeout: timeout}
 	if !s.callers.open {
 		o.Name = who.name
@@ -38,32 +35,24 @@ func (s *Server) openSession(ctx context.Context, who sender, group string, id s
 }
 
 func (s *Server) keepAlive(ctx context.Context, who sender, group string, id service.SessionID) error {
-	svc, err := s.opt.callers.get()
-	if err != nil {
-		return err
-	}
-	return svc.KeepAlive(ctx, group, id, who.owner)
+	return s.svc.KeepAlive(ctx, group, id, who.owner)
 }
 
 // awaitCalls returns the calls that end within the given time. Without room to wait, it still returns those that
 // have ended: the requests that fill the room may all be waiting for what this client does with its answer.
 func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, wait time.Duration) ([]service.CallEnd, error) {
-	svc, err := s.opt.callers.get()
-	if err != nil {
-		return nil, err
-	}
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: expected 1 to %d in one request", len(c.Numbers), service.CallsMax)
 	}
 	await := func(limit time.Duration) ([]service.CallEnd, error) {
 		waiting, cancel := s.waitContext(ctx, limit)
 		defer cancel()
-		return svc.AwaitCalls(waiting, group, c)
+		return s.svc.AwaitCalls(waiting, group, c)
 	}
 	var ends []service.CallEnd
 	t := tabOf(ctx)
 	c.Client = t.owner
-	err = t.park()
+	err := t.park()
 	if err == nil {
 		ends, err = await(cmp.Or(wait, usualWait))
 	}
@@ -84,11 +73,7 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 }
 
 func (s *Server) giveUp(ctx context.Context, group string, c service.Calls) (service.CallEnd, error) {
-	svc, err := s.opt.callers.get()
-	if err != nil {
-		return service.CallEnd{}, err
-	}
-	end, err := svc.GiveUp(ctx, group, c)
+	end, err := s.svc.GiveUp(ctx, group, c)
 	if err != nil {
 		return end, err
 	}

@@ -37,7 +37,7 @@ func (s *Server) checkCluster(r *http.Request) error {
 // incarnation returns this node's value of pb.IncarnationHeader. Call it after an answer is made, because a failover
 // may come while a request waits.
 func (s *Server) incarnation() string {
-	n := s.opt.incarnations.Incarnation()
+	n := s.svc.Incarnation()
 	if n == 0 {
 		return ""
 	}

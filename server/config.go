@@ -43,6 +43,7 @@ type Plugins interface {
 
 // Config configures a server. Zero fields take the defaults named below.
 type Config struct {
+	// Service is the node: the value of diarchy.Node.Framework.
 	Service service.Service
 	// Gossip and Plugins may be nil. Then the gRPC methods that need them return
 	// ErrUnsupported.
@@ -82,9 +83,8 @@ type Config struct {
 	// Debug returns further files about this node for /v1/debug, by name. They must have no
 	// secrets and none of the users' data. May be nil.
 	Debug func() map[string][]byte
-	// Missing returns further reasons why the node is not ready, for /readyz; may be nil. If the
-	// service has service.Health, they only add to the explanation of a failed /readyz/restart, and
-	// /readyz/clients ignores them.
+	// Missing returns further reasons why the node is not ready, for /readyz; may be nil. They
+	// only add to the explanation of a failed /readyz/restart, and /readyz/clients ignores them.
 	Missing func() []string
 
 	// CommandBytesMax limits the size of a command or query before it reaches its group; the

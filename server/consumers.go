@@ -38,13 +38,9 @@ func (s *Server) fetchEvents(ctx context.Context, group string, f service.Fetch)
 
 // fetchOnce expects that the request has room for f.MaxBytes.
 func (s *Server) fetchOnce(ctx context.Context, group string, f service.Fetch) (service.Delivery, error) {
-	svc, err := s.opt.consumers.get()
-	if err != nil {
-		return service.Delivery{}, err
-	}
 	limited, cancel := s.waitContext(ctx, f.Wait+s.cfg.RequestTimeout)
 	defer cancel()
-	d, err := svc.FetchEvents(limited, group, f)
+	d, err := s.svc.FetchEvents(limited, group, f)
 	if err != nil && s.isStopping() {
 		err = errStopping
 	}
@@ -59,36 +55,25 @@ func (s *Server) fetchOnce(ctx context.Context, group string, f service.Fetch) (
 }
 
 func (s *Server) listConsumers(ctx context.Context, group string) ([]service.ConsumerStatus, error) {
-	svc, err := s.opt.consumers.get()
-	if err != nil {
-		return nil, err
-	}
-	return svc.ListConsumers(ctx, group)
+	return s.svc.ListConsumers(ctx, group)
 }
 
 // changeConsumer takes the change's event in its text form.
-func (s *Server) changeConsumer(ctx context.Context, group string, c service.ConsumerChange, event string) error {
-	svc, err := s.opt.consumers.get()
-	if err != nil {
-		return err
-	}
+func (s *Server) changeConsumer(ctx context.Context, group string, c service.ConsumerChange, event string) (err error) {
 	c.Event, err = service.ParseEventID(event)
 	if err != nil {
 		return err
 	}
-	return svc.ChangeConsumer(ctx, group, c)
+	return s.svc.ChangeConsumer(ctx, group, c)
 }
 
 // skipEvents takes the event in its text form. Its count may be service.DroppedUnknown.
 func (s *Server) skipEvents(ctx context.Context, group, consumer, through string) (dropped int, _ error) {
-	if _, err := s.opt.consumers.get(); err != nil {
-		return 0, err
-	}
 	id, err := service.ParseEventID(through)
 	if err != nil {
 		return 0, err
 	}
-	return s.opt.skipper.SkipEvents(ctx, group, consumer, id)
+	return s.svc.SkipEvents(ctx, group, consumer, id)
 }
 
 func (p *rpc) ListConsumers(ctx context.Context, m *pb.ListConsumersRequest) (*pb.ListConsumersResponse, error) {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
 	"github.com/diarchy/diarchy/server"
 )
@@ -91,31 +90,6 @@ func TestEveryNodeCountsSkippedEvents(t *testing.T) {
 					t.Errorf("%s has dropped %v, want %d: %v", addr, res, i, err)
 				}
 			}
-		}
-	})
-}
-
-func TestServiceThatCannotCountStillSkips(t *testing.T) {
-	withConsumer(t, func(t *testing.T, c *tenants, _ *client.Group) {
-		type released struct {
-			service.Service
-			service.Consumers
-		}
-		node := c.Running()[1].Node
-		l, err := c.Listen("n2")
-		c.must(err)
-		s, err := server.New(server.Config{Service: released{node, node}, AdminToken: "admin"})
-		c.must(err)
-		go func() { _ = s.Serve(l) }()
-		defer func() { c.must(s.Close(c.ctx)) }()
-		c.emit("a", "b")
-		list, err := node.ListConsumers(c.ctx, "kv")
-		c.must(err)
-		rpc := door{tenants: c, addr: l.Addr().String(), token: "admin"}.rpc()
-		res, err := rpc.SkipEvents(c.ctx, &pb.SkipEventsRequest{Group: "kv", Consumer: "mail", Through: list[0].Oldest.String()})
-		c.must(err)
-		if list, err = node.ListConsumers(c.ctx, "kv"); err != nil || list[0].Events != 1 || res.Dropped != nil {
-			t.Errorf("it has answered %v, and left %+v: %v", res, list, err)
 		}
 	})
 }

@@ -24,11 +24,7 @@ func (p *rpc) CreateGroupFrom(ctx context.Context, m *pb.CreateGroupFromRequest)
 	if err := who.checkSource(m.Source); err != nil {
 		return nil, toConnect(err)
 	}
-	c, err := p.opt.copier.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	info, err := c.CreateGroupFrom(ctx, specpb.Spec(m.Spec), who.who(), m.Source)
+	info, err := p.svc.CreateGroupFrom(ctx, specpb.Spec(m.Spec), who.who(), m.Source)
 	return &pb.CreateGroupResponse{Group: groupPB(info)}, toConnect(err)
 }
 
@@ -40,13 +36,9 @@ func (s *Server) copyProgram(w http.ResponseWriter, r *request) error {
 	if err := r.who.checkSource(source); err != nil {
 		return err
 	}
-	c, err := s.opt.copier.get()
-	if err != nil {
-		return err
-	}
 	ctx, cancel := s.waitContext(r.Context(), waitMax)
 	defer cancel()
-	rep, err := c.CopyProgram(ctx, r.group, r.who.who(), source, r.machine)
+	rep, err := s.svc.CopyProgram(ctx, r.group, r.who.who(), source, r.machine)
 	audited["key"] = structpb.NewStringValue(rep.Key)
 	if err == nil {
 		writeJSON(w, http.StatusOK, rep)

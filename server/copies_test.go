@@ -24,7 +24,7 @@ func (willingCopier) CreateGroupFrom(context.Context, service.GroupSpec, string,
 }
 
 func TestCopiesNeedAnAdministratorOfBothGroups(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{
 		{Right: service.MayAdmin, Groups: "shop-*"}, {Right: service.MayWrite, Groups: "orders"},
 	}})

@@ -5,7 +5,7 @@
 // Audience: programs that embed a node and serve it to clients. 'diarchy agent' does so itself.
 //
 // The server makes no decisions about groups: every request becomes a call of
-// service.Service, or of an optional interface (adapters.go). The package imports no engine, plugin host,
+// service.Service. The package imports no engine, plugin host,
 // gossip library or client. For gossip and plugins it uses the interfaces in config.go.
 //
 // Read config.go first, then server.go (the port and its limits), routes.go (routes and

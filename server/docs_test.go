@@ -20,7 +20,7 @@ func TestDocsHaveEveryRoute(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := string(b)
-	s, err := New(Config{Service: servertest.New(1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
+	s, err := New(Config{Service: servertest.New(t, 1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)
 	}

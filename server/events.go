@@ -18,10 +18,6 @@ import (
 // asks for a page only when the one before has been sent, so a client that does not read holds one page.
 // It ends when send fails, the client leaves or loses its rights, or the server stops.
 func (s *Server) followEvents(ctx context.Context, who sender, group string, q service.EventQuery, send func(service.EventPage) error) error {
-	source, err := s.opt.events.get()
-	if err != nil {
-		return err
-	}
 	if len(q.Topic) > fsm.TopicBytesMax {
 		return engine.ErrInvalid.Because("the topic has %d bytes, and no event's topic has more than %d", len(q.Topic), fsm.TopicBytesMax)
 	}
@@ -38,11 +34,11 @@ func (s *Server) followEvents(ctx context.Context, who sender, group string, q s
 	period, cancel := s.waitContext(ctx, first)
 	defer func() { cancel() }()
 	for begun := false; ; begun = true {
-		page, err := source.NextEvents(period, group, q)
+		page, err := s.svc.NextEvents(period, group, q)
 		if err != nil && !begun && period.Err() != nil { // tailFirst is too short to ask a distant node
 			cancel()
 			period, cancel = s.waitContext(ctx, s.cfg.RequestTimeout)
-			page, err = source.NextEvents(period, group, q)
+			page, err = s.svc.NextEvents(period, group, q)
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -34,7 +34,7 @@ func FuzzRequest(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: time.Second})
+	s, err := New(Config{Service: servertest.New(f, 1).Node(0), StallTimeout: time.Second})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func FuzzBatch(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	s, err := New(Config{Service: servertest.New(1).Node(0)})
+	s, err := New(Config{Service: servertest.New(f, 1).Node(0)})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -42,11 +41,7 @@ func (s *Server) readyz(q service.Question) func(http.ResponseWriter, *request) 
 }
 
 func (s *Server) getHealth(w http.ResponseWriter, r *request) error {
-	judge, err := s.opt.health.get()
-	if err != nil {
-		return err
-	}
-	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return judge.ClusterHealth(ctx) })
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return s.svc.ClusterHealth(ctx) })
 }
 
 // localReplicas returns this node's replicas and their groups.
@@ -71,47 +66,13 @@ func (s *Server) unready(ctx context.Context, q service.Question) []string {
 	if q != service.ForTermination && s.callers.tokenless.isClosed() {
 		return []string{needsTokenFile}
 	}
-	var out []string
-	if judge, err := s.opt.health.get(); err == nil {
-		ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-		defer cancel()
-		out = judge.Unready(ctx, q)
-	} else if q == service.ForTermination {
-		return []string{"this node cannot judge the cluster's health"}
-	} else {
-		q, out = service.ForAll, s.unreadyByStatus()
-	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	out := s.svc.Unready(ctx, q)
 	// Config.Missing explains why a node is not back, but does not decide it: a configured group
 	// that cannot be created would stop every rolling restart.
 	if s.cfg.Missing != nil && (q == service.ForAll || q == service.ForRestart && len(out) > 0) {
 		out = slices.Concat(out, s.cfg.Missing())
-	}
-	return out
-}
-
-// unreadyByStatus answers all questions for a service without service.Health. A ready node belongs
-// to a cluster, and each of its replicas knows a leader and has a running machine.
-func (s *Server) unreadyByStatus() []string {
-	var out []string
-	if s.svc.Self().Cluster == (engine.UUID{}) {
-		out = append(out, "the cluster has not formed yet")
-	}
-	names, replicas := s.localReplicas()
-	for i, r := range replicas {
-		name := names[i]
-		switch {
-		case r.Err != "":
-			out = append(out, fmt.Sprintf("group %s: the replica has stopped: %s", name, r.Err))
-		case r.Leader == "":
-			out = append(out, fmt.Sprintf("group %s: no leader is known", name))
-		}
-		if r.Machine.State != "running" && !r.Machine.Skipping && !r.Machine.Capturing {
-			m := fmt.Sprintf("group %s: the machine is %s", name, r.Machine.State)
-			if r.Machine.Err != "" {
-				m += ": " + r.Machine.Err
-			}
-			out = append(out, m)
-		}
 	}
 	return out
 }

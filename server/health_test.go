@@ -34,15 +34,10 @@ var probes = map[service.Question]string{
 
 func TestTerminationProbe(t *testing.T) {
 	for want, judge := range map[string]map[service.Question][]string{
-		"ready\n":      {service.ForAll: {"another question"}},
-		"a move":       {service.ForTermination: {"a move"}},
-		"cannot judge": nil,
+		"ready\n": {service.ForAll: {"another question"}},
+		"a move":  {service.ForTermination: {"a move"}},
 	} {
-		p := serve(t, func(cfg *server.Config) {
-			if judge != nil {
-				cfg.Service = judged{Service: cfg.Service, unready: judge}
-			}
-		})
+		p := serve(t, func(cfg *server.Config) { cfg.Service = judged{Service: cfg.Service, unready: judge} })
 		if r := p.do("GET", "/readyz/terminate", ""); (r.status == 200) != (want == "ready\n") || !strings.Contains(r.body, want) {
 			t.Errorf("%d %s, want %q", r.status, r.body, want)
 		}
@@ -52,9 +47,8 @@ func TestTerminationProbe(t *testing.T) {
 func TestProbes(t *testing.T) {
 	type reasons = map[service.Question][]string
 	const all, clients, restart = service.ForAll, service.ForClients, service.ForRestart
-	const noLeader = "group orders: no leader is known"
 	for name, c := range map[string]struct {
-		judge   reasons // nil: the service does not judge
+		judge   reasons
 		missing []string
 		want    reasons
 	}{
@@ -68,16 +62,11 @@ func TestProbes(t *testing.T) {
 			judge: reasons{clients: {"c"}, restart: {"r"}}, missing: []string{"m"},
 			want: reasons{all: {"m"}, clients: {"c"}, restart: {"r", "m"}},
 		},
-		"a service that does not judge": {
-			missing: []string{"m"}, want: reasons{all: {noLeader, "m"}, clients: {noLeader, "m"}, restart: {noLeader, "m"}},
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := serve(t, func(cfg *server.Config) {
 				cfg.Missing = func() []string { return c.missing }
-				if c.judge != nil {
-					cfg.Service = judged{Service: cfg.Service, unready: c.judge}
-				}
+				cfg.Service = judged{Service: cfg.Service, unready: c.judge}
 			})
 			p.Lead(-1)
 			check := connect.NewClient[healthpb.HealthCheckRequest, healthpb.HealthCheckResponse](p.http, p.base+"/grpc.health.v1.Health/Check")
@@ -123,8 +112,6 @@ func TestClusterHealthOverHTTP(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.want(p.do("GET", "/v1/health", ""), 200, "").body), &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	p = serve(t, nil)
-	p.want(p.do("GET", "/v1/health", ""), pb.RowOf(pb.CodeUnsupported).HTTP, pb.CodeUnsupported)
 }
 
 func TestGRPCHealthCheckNeedsNoToken(t *testing.T) {

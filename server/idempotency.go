@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -19,17 +18,16 @@ func (s *Server) keyFromPB(who sender, name string) (service.IdempotencyKey, err
 		return service.IdempotencyKey{}, nil
 	}
 	key := service.IdempotencyKey{Name: name, Owner: who.owner}
-	return key, cmp.Or(key.Validate(), s.opt.keys.refusal)
+	return key, key.Validate()
 }
 
 // keyFromHeader returns no key while the cluster cannot honor it, that is, below feature level 8.
 func (s *Server) keyFromHeader(ctx context.Context, h http.Header, owner service.Owner) (key service.IdempotencyKey, _ error) {
 	names := h[headerKey]
-	keys, unknown := s.opt.keys.get()
-	if len(names) == 0 || unknown != nil {
+	if len(names) == 0 {
 		return key, nil
 	}
-	switch err := keys.CheckKeys(ctx); {
+	switch err := s.svc.CheckKeys(ctx); {
 	case errors.Is(err, engine.ErrUnsupported):
 		return key, nil
 	case err != nil:

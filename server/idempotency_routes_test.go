@@ -36,7 +36,7 @@ var onlyRead = strings.Fields(`/v1/groups/{group}/query
 
 func TestEveryWriteHonorsOrRejectsAKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := &keyRecorder{Node: servertest.New(1).Node(0)}
+		node := &keyRecorder{Node: servertest.New(t, 1).Node(0)}
 		s := newServer(t, Config{Service: node})
 		try := func(writes bool, method, path, contentType, body string) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second) // ends streams and waits

@@ -146,8 +146,13 @@ func TestIdempotencyKeyHeader(t *testing.T) {
 	})
 }
 
+// withoutKeys is a node of a cluster whose feature level has no idempotency keys.
+type withoutKeys struct{ service.Service }
+
+func (withoutKeys) CheckKeys(context.Context) error { return engine.ErrUnsupported }
+
 func TestIgnoredIdempotencyKeyIsNotConfirmed(t *testing.T) {
-	p := serve(t, nil) // its service has no keys
+	p := serve(t, func(c *server.Config) { c.Service = withoutKeys{c.Service} })
 	if r := p.want(p.do("PUT", "/v1/groups/orders/kv/a", "1", "Idempotency-Key: k"), http.StatusOK, ""); r.header.Get("Diarchy-Idempotent") != "" {
 		t.Errorf("the headers are %v", r.header)
 	}

@@ -16,7 +16,7 @@ import (
 // of them.
 func TestIdleStreamsKeepLittleMemory_extended(t *testing.T) {
 	const streams, keptMax = 40, 250_000 // both ends of the stream are in this process
-	s, err := New(Config{Service: servertest.New(1).Node(0)})
+	s, err := New(Config{Service: servertest.New(t, 1).Node(0)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,14 +28,10 @@ var outputNeeds = need{admin, groupData}
 var historyNeeds = need{reader, groupHistory}
 
 func (s *Server) state(ctx context.Context, group string, q service.StateQuery) (service.State, error) {
-	inspector, err := s.opt.inspector.get()
-	switch {
-	case err != nil:
-		return service.State{}, err
-	case len(q.Path) > statePathBytesMax:
+	if len(q.Path) > statePathBytesMax {
 		return service.State{}, engine.ErrInvalid.Because("a path has at most %d bytes", statePathBytesMax)
 	}
-	return inspector.State(ctx, group, q)
+	return s.svc.State(ctx, group, q)
 }
 
 func (s *Server) getState(w http.ResponseWriter, r *request) error {
@@ -49,14 +45,10 @@ func (s *Server) getState(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Server) selection(ctx context.Context, group string, q service.SelectQuery) (service.Selection, error) {
-	selector, err := s.opt.selector.get()
-	switch {
-	case err != nil:
-		return service.Selection{}, err
-	case !utf8.ValidString(q.Statement): // the way to the leader would change it
+	if !utf8.ValidString(q.Statement) { // the way to the leader would change it
 		return service.Selection{}, engine.ErrInvalid.Because("the statement is not UTF-8")
 	}
-	found, err := selector.Select(ctx, group, q)
+	found, err := s.svc.Select(ctx, group, q)
 	found.Columns, found.Rows = append([]string{}, found.Columns...), append([]json.RawMessage{}, found.Rows...) // never null
 	return found, err
 }
@@ -87,12 +79,8 @@ func (s *Server) getActivity(w http.ResponseWriter, r *request) error {
 			return err
 		}
 	}
-	inspector, err := s.opt.inspector.get()
-	if err != nil {
-		return err
-	}
 	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
-		a, err := inspector.Activity(ctx, r.group, q)
+		a, err := s.svc.Activity(ctx, r.group, q)
 		if _, denied := r.who.check(historyNeeds, r.group); denied != nil {
 			a = a.WithoutHistory()
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 const bytesType = "Content-Type: application/octet-stream"
@@ -214,7 +215,7 @@ func TestBlockingQuery(t *testing.T) {
 // key-value store.
 func TestKeysNeedTheKeyValueMachine(t *testing.T) {
 	p := serve(t, nil)
-	p.MachineName("counter")
+	p.ReportMachine(func(m *service.MachineStatus) { m.Name = "counter" })
 	p.want(p.do("PUT", "/v1/groups/orders/kv/a", "x"), 400, pb.CodeInvalid)
 	p.want(p.do("GET", "/v1/groups/orders/kv/a", ""), 400, pb.CodeInvalid)
 	if n := p.Number(); n != 0 {

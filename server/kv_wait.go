@@ -70,7 +70,7 @@ func (s *Server) awaitChange(ctx context.Context, group string, keys kv.Use, aft
 		// Without a history, the only sign of a new group is that it does not reach the index.
 		limited, cancel := context.WithTimeout(ctx, reachIndexWithin)
 		defer cancel()
-		now, err := s.opt.follower.WaitAfter(limited, group, service.Token{Number: after.Number - 1})
+		now, err := s.svc.WaitAfter(limited, group, service.Token{Number: after.Number - 1})
 		if err != nil || now.Number < after.Number {
 			return err
 		}
@@ -85,7 +85,7 @@ func (s *Server) awaitChange(ctx context.Context, group string, keys kv.Use, aft
 	default:
 		return s.awaitCommandOrEvent(ctx, group, keys, after)
 	}
-	_, err := s.opt.follower.WaitAfter(ctx, group, after)
+	_, err := s.svc.WaitAfter(ctx, group, after)
 	return err
 }
 
@@ -100,7 +100,7 @@ func (s *Server) awaitCommandOrEvent(ctx context.Context, group string, keys kv.
 			end()
 		}
 	})
-	_, err := s.opt.follower.WaitAfter(waiting, group, after)
+	_, err := s.svc.WaitAfter(waiting, group, after)
 	if waiting.Err() != nil && ctx.Err() == nil {
 		return nil
 	}
@@ -153,9 +153,5 @@ func unlessEnded(ctx context.Context, err error) error {
 
 // firstEvent waits for the first change of some keys after a position.
 func (s *Server) firstEvent(ctx context.Context, group string, keys kv.Use, after service.EventPosition) (service.EventPage, error) {
-	source, err := s.opt.events.get()
-	if err != nil {
-		return service.EventPage{}, err
-	}
-	return source.NextEvents(ctx, group, service.EventQuery{Topic: keys.Key, Prefix: keys.Prefix, After: after, First: true, Client: tabOf(ctx).owner})
+	return s.svc.NextEvents(ctx, group, service.EventQuery{Topic: keys.Key, Prefix: keys.Prefix, After: after, First: true, Client: tabOf(ctx).owner})
 }

@@ -20,7 +20,7 @@ func (s *Server) messageBytesMax() int { return s.cfg.CommandBytesMax + 1<<20 }
 // own limit, if this node knows that limit. The node's limit is usually higher, and would
 // let each connection occupy more memory.
 func (s *Server) bodyBytesMax(group string) int {
-	if n := s.opt.commandLimits.CommandBytes(group); n > 0 {
+	if n := s.svc.CommandBytes(group); n > 0 {
 		return min(n, s.cfg.CommandBytesMax)
 	}
 	return s.cfg.CommandBytesMax

@@ -29,7 +29,7 @@ func newLobby(t *testing.T) *lobby { return lobbyWith(t, "admin", "reader") }
 
 func lobbyWith(t *testing.T, admin, reader string) *lobby {
 	l := &lobby{t: t, net: memnet.New(1)}
-	l.Server = newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: admin, ReadToken: reader, ConnsMax: 8})
+	l.Server = newServer(t, Config{Service: servertest.New(t, 1).Node(0), AdminToken: admin, ReadToken: reader, ConnsMax: 8})
 	port, err := l.net.Listen("10.0.0.1:1")
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 )
 
 func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
-	s := newServer(t, Config{Service: servertest.New(1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
+	s := newServer(t, Config{Service: servertest.New(t, 1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
 	unusedRoutes, unusedParams, ids := maps.Clone(operations), maps.Clone(parameters), map[string]bool{}
 	for _, rt := range s.routes {
 		name := rt.method + " " + rt.path

@@ -10,11 +10,7 @@ import (
 // playPath needs the right to administer the cluster, because an export may name any machine of the node.
 const playPath = "/v1/groups/{group}/play"
 
-func (s *Server) postPlay(w http.ResponseWriter, r *request) error {
-	p, err := s.opt.player.get()
-	if err != nil {
-		return err
-	}
+func (s *Server) postPlay(w http.ResponseWriter, r *request) (err error) {
 	var until service.Until
 	if r.query.Has("until") {
 		if until, err = service.ParseUntil(r.query.Get("until")); err != nil {
@@ -24,5 +20,5 @@ func (s *Server) postPlay(w http.ResponseWriter, r *request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
-	return p.Play(ctx, r.group, r.Body, until, &backupWriter{w: w, name: r.group})
+	return s.svc.Play(ctx, r.group, r.Body, until, &backupWriter{w: w, name: r.group})
 }

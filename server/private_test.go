@@ -51,25 +51,24 @@ func (telling) Query(context.Context, string, service.ReadQuery) (service.Answer
 	return service.Answer{}, engine.ErrGroupDown.Because(card)
 }
 
-func (telling) WaitAfter(context.Context, string, service.Token) (service.Token, error) {
-	return service.Token{}, engine.ErrMachineDown.Because(card)
+func (n telling) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(int, service.Answer, error)) {
+	servertest.QueryEach(ctx, n, group, queries, done)
 }
 
-func (n telling) WaitIndex(ctx context.Context, group string, _ uint64) (uint64, error) {
-	_, err := n.WaitAfter(ctx, group, service.Token{})
-	return 0, err
+func (telling) WaitAfter(context.Context, string, service.Token) (service.Token, error) {
+	return service.Token{}, engine.ErrMachineDown.Because(card)
 }
 
 func (telling) OpenSession(context.Context, string, service.SessionID, service.SessionOptions) error {
 	return engine.ErrMachineDown.Because(card)
 }
 
-func (telling) CloseSession(context.Context, string, service.SessionID) error {
+func (telling) CloseSession(context.Context, string, service.SessionID, service.Owner) error {
 	return engine.ErrGroupDown.Because(card)
 }
 
 func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	grant := func(name, groups, keys string) service.Grant {
 		return service.Grant{Name: name, Token: hashOf(name), Rules: []service.AccessRule{{Right: service.MayWrite, Groups: groups, Keys: keys}}}
 	}

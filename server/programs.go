@@ -9,30 +9,26 @@ import (
 
 const programsPath = "/v1/groups/{group}/programs"
 
-// onPrograms makes a route of a function that needs a service.Deployer.
-func (s *Server) onPrograms(serve func(service.Deployer, http.ResponseWriter, *request) error) func(http.ResponseWriter, *request) error {
+// onPrograms makes a route of a function that may take as long as a wait.
+func (s *Server) onPrograms(serve func(service.Service, http.ResponseWriter, *request) error) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error {
-		d, err := s.opt.deployer.get()
-		if err != nil {
-			return err
-		}
 		ctx, cancel := s.waitContext(r.Context(), waitMax)
 		defer cancel()
 		r.Request = r.WithContext(ctx)
-		return serve(d, w, r)
+		return serve(s.svc, w, r)
 	}
 }
 
-func listPrograms(d service.Deployer, w http.ResponseWriter, r *request) error {
-	list, err := d.Programs(r.Context(), r.group)
+func listPrograms(svc service.Service, w http.ResponseWriter, r *request) error {
+	list, err := svc.Programs(r.Context(), r.group)
 	if err == nil {
 		writeJSON(w, http.StatusOK, list)
 	}
 	return err
 }
 
-func postProgram(d service.Deployer, w http.ResponseWriter, r *request) error {
-	rep, err := d.PutProgram(r.Context(), r.group, r.who.who(), r.Body)
+func postProgram(svc service.Service, w http.ResponseWriter, r *request) error {
+	rep, err := svc.PutProgram(r.Context(), r.group, r.who.who(), r.Body)
 	r.audited = &structpb.Struct{Fields: map[string]*structpb.Value{"machine": structpb.NewStringValue(rep.Machine), "key": structpb.NewStringValue(rep.Key)}}
 	if err == nil {
 		writeJSON(w, http.StatusOK, rep)
@@ -40,6 +36,6 @@ func postProgram(d service.Deployer, w http.ResponseWriter, r *request) error {
 	return err
 }
 
-func getProgram(d service.Deployer, w http.ResponseWriter, r *request) error {
-	return d.GetProgram(r.Context(), r.group, r.machine, &backupWriter{w: w, name: r.machine})
+func getProgram(svc service.Service, w http.ResponseWriter, r *request) error {
+	return svc.GetProgram(r.Context(), r.group, r.machine, &backupWriter{w: w, name: r.machine})
 }

@@ -52,7 +52,7 @@ func (fullGroup) ProposeAsync(_ context.Context, _ string, _ []service.Command, 
 
 func TestEachRefusalIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rules := &fakeRules{Node: servertest.New(1).Node(0)}
+		rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 		read := []service.AccessRule{{Right: service.MayRead, Groups: "stock"}}
 		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: read}, service.Grant{Name: "bob", Token: hashOf("bob"), Rules: read, RateLimit: proto.Uint32(1)})
 		s := newServer(t, Config{Service: fullGroup{rules}, AdminToken: "admin", CommandBytesMax: 10})
@@ -99,7 +99,7 @@ func TestEachRefusalIsCountedOnce(t *testing.T) {
 func TestRefusalsDoNotFloodTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		s := newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: "admin", ReadToken: "reader", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		s := newServer(t, Config{Service: servertest.New(t, 1).Node(0), AdminToken: "admin", ReadToken: "reader", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		for range 100 {
 			ask(s, http.MethodGet, "/v1/groups/orders/kv/private", "wrong", "", "")
 		}

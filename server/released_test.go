@@ -13,7 +13,7 @@ import (
 // Every released route and gRPC method must still exist, with the same parameters and
 // required permissions.
 func TestReleasedRoutes(t *testing.T) {
-	s, err := New(Config{Service: servertest.New(1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
+	s, err := New(Config{Service: servertest.New(t, 1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,7 +110,7 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 	reflector := grpcreflect.NewStaticReflector(pb.DiarchyName, "grpc.health.v1.Health")
 	out := map[string]http.Handler{healthPrefix: s.healthHandler(limit)}
 	add := func(prefix string, h http.Handler) { out[prefix] = h }
-	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc, opt: &s.opt, purgeRPC: purgeRPC{&s.opt.purger}}, limit))
+	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc, purgeRPC: purgeRPC{s.svc}}, limit))
 	add(grpcreflect.NewHandlerV1(reflector, limit))
 	add(grpcreflect.NewHandlerV1Alpha(reflector, limit))
 	return out
@@ -122,7 +122,6 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 type rpc struct {
 	s   *Server
 	svc service.Service
-	opt *adapters
 	purgeRPC
 }
 
@@ -239,7 +238,7 @@ func (p *rpc) WaitIndex(ctx context.Context, m *pb.WaitIndexRequest) (*pb.WaitIn
 	}
 	ctx, cancel := p.s.waitContext(ctx, cmp.Or(time.Duration(m.TimeoutMs)*time.Millisecond, usualWait))
 	defer cancel()
-	now, err := p.opt.follower.WaitAfter(ctx, m.Group, after)
+	now, err := p.svc.WaitAfter(ctx, m.Group, after)
 	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }
 

@@ -9,11 +9,7 @@ import (
 )
 
 func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccessResponse, error) {
-	access, err := p.opt.access.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	list, _ := access.AccessRules()
+	list, _ := p.svc.AccessRules()
 	return &pb.ListAccessResponse{Access: each(list, func(g service.Grant) *pb.Access {
 		return &pb.Access{Name: g.Name, Certificate: g.Certificate, Owner: g.Owner, RateLimit: g.RateLimit, Since: g.Since, Rules: each(g.Rules, func(r service.AccessRule) *pb.AccessRule {
 			return &pb.AccessRule{Right: string(r.Right), Groups: r.Groups, Keys: r.Keys}
@@ -34,10 +30,6 @@ func (c *callers) checkRestore(o service.RestoreOptions) error {
 }
 
 func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAccessResponse, error) {
-	access, err := p.opt.access.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
 	if p.s.callers.open {
 		return nil, toConnect(errNoTokenFile)
 	}
@@ -48,13 +40,9 @@ func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAcc
 	for _, r := range m.GetAccess().GetRules() {
 		g.Rules = append(g.Rules, service.AccessRule{Right: service.Right(r.Right), Groups: r.Groups, Keys: r.Keys})
 	}
-	return &pb.SetAccessResponse{}, toConnect(access.SetAccess(ctx, g))
+	return &pb.SetAccessResponse{}, toConnect(p.svc.SetAccess(ctx, g))
 }
 
 func (p *rpc) RemoveAccess(ctx context.Context, m *pb.RemoveAccessRequest) (*pb.RemoveAccessResponse, error) {
-	access, err := p.opt.access.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.RemoveAccessResponse{}, toConnect(access.RemoveAccess(ctx, m.Name))
+	return &pb.RemoveAccessResponse{}, toConnect(p.svc.RemoveAccess(ctx, m.Name))
 }

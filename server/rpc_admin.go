@@ -77,30 +77,18 @@ func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildRes
 }
 
 func (p *rpc) Accept(ctx context.Context, m *pb.AcceptRequest) (*pb.AcceptResponse, error) {
-	a, err := p.opt.accepter.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.AcceptResponse{}, toConnect(a.Accept(ctx, m.Group))
+	return &pb.AcceptResponse{}, toConnect(p.svc.Accept(ctx, m.Group))
 }
 
 func (p *rpc) CheckStates(ctx context.Context, m *pb.CheckStatesRequest) (*pb.CheckStatesResponse, error) {
-	c, err := p.opt.stateChecker.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	rep, err := c.CheckStates(ctx, m.Group)
+	rep, err := p.svc.CheckStates(ctx, m.Group)
 	return &pb.CheckStatesResponse{Number: rep.Number, Replicas: each(rep.Replicas, func(r service.CheckedReplica) *pb.CheckedReplica {
 		return &pb.CheckedReplica{Node: string(r.Node), Name: r.Name, Outcome: string(r.Outcome), Detail: r.Detail}
 	})}, toConnect(err)
 }
 
 func (p *rpc) Shrink(ctx context.Context, m *pb.ShrinkRequest) (*pb.ShrinkResponse, error) {
-	s, err := p.opt.shrinker.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	rep, err := s.Shrink(ctx, m.Group, m.Node)
+	rep, err := p.svc.Shrink(ctx, m.Group, m.Node)
 	return &pb.ShrinkResponse{BytesBefore: rep.BytesBefore, BytesAfter: rep.BytesAfter}, toConnect(err)
 }
 
@@ -122,11 +110,7 @@ func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *
 }
 
 func (p *rpc) Export(ctx context.Context, m *pb.ExportRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
-	e, err := p.opt.exporter.get()
-	if err != nil {
-		return toConnect(err)
-	}
-	return sendFile(ctx, e.Export, m.Group, out)
+	return sendFile(ctx, p.svc.Export, m.Group, out)
 }
 
 // sendFile sends a backup or an export, and then its report.
@@ -151,7 +135,7 @@ func (p *rpc) RestoreSnapshot(ctx context.Context, in *connect.ClientStream[pb.R
 	if err := p.s.callers.checkRestore(o); err != nil {
 		return nil, toConnect(err)
 	}
-	rep, err := p.opt.restorer.Restore(ctx, group, r, o)
+	rep, err := p.svc.Restore(ctx, group, r, o)
 	return reportPB(rep), toConnect(err)
 }
 
@@ -239,10 +223,10 @@ func (p *rpc) Version(context.Context, *pb.VersionRequest) (*pb.VersionResponse,
 }
 
 func (s *Server) features() (all []string) {
-	if keys, err := s.opt.keys.get(); err == nil && keys.HonorsKeys() {
+	if s.svc.HonorsKeys() {
 		all = append(all, pb.FeatureKeys)
 	}
-	if s.opt.downgrades.RefusesDowngrades() {
+	if s.svc.RefusesDowngrades() {
 		all = append(all, pb.FeatureRefuseDowngrade)
 	}
 	return append(all, pb.FeatureNoAccess)

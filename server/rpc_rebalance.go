@@ -8,11 +8,7 @@ import (
 )
 
 func (p *rpc) Rebalance(ctx context.Context, m *pb.RebalanceRequest) (*pb.RebalanceResponse, error) {
-	rebalancer, err := p.opt.rebalancer.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	r, err := rebalancer.Rebalance(ctx, m.DryRun)
+	r, err := p.svc.Rebalance(ctx, m.DryRun)
 	return &pb.RebalanceResponse{
 		Left: uint32(r.Left), Done: r.Done, AutoMoves: r.AutoMoves,
 		Moves: each(r.Moves, func(m service.PlannedMove) *pb.PlannedMove {
@@ -25,17 +21,9 @@ func (p *rpc) Rebalance(ctx context.Context, m *pb.RebalanceRequest) (*pb.Rebala
 }
 
 func (p *rpc) SetAutoMoves(ctx context.Context, m *pb.SetAutoMovesRequest) (*pb.SetAutoMovesResponse, error) {
-	rebalancer, err := p.opt.rebalancer.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.SetAutoMovesResponse{}, toConnect(rebalancer.SetAutoMoves(ctx, m.On))
+	return &pb.SetAutoMovesResponse{}, toConnect(p.svc.SetAutoMoves(ctx, m.On))
 }
 
 func (p *rpc) SetTied(ctx context.Context, m *pb.SetTiedRequest) (*pb.SetTiedResponse, error) {
-	rebalancer, err := p.opt.rebalancer.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.SetTiedResponse{}, toConnect(rebalancer.SetTied(ctx, m.Group, m.Tied))
+	return &pb.SetTiedResponse{}, toConnect(p.svc.SetTied(ctx, m.Group, m.Tied))
 }

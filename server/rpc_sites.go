@@ -8,27 +8,15 @@ import (
 )
 
 func (p *rpc) SetLeaderZones(ctx context.Context, m *pb.SetLeaderZonesRequest) (*pb.SetLeaderZonesResponse, error) {
-	sites, err := p.opt.sites.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.SetLeaderZonesResponse{}, toConnect(sites.SetLeaderZones(ctx, m.Zones))
+	return &pb.SetLeaderZonesResponse{}, toConnect(p.svc.SetLeaderZones(ctx, m.Zones))
 }
 
 func (p *rpc) SetStandby(ctx context.Context, m *pb.SetStandbyRequest) (*pb.SetStandbyResponse, error) {
-	sites, err := p.opt.sites.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.SetStandbyResponse{}, toConnect(sites.SetStandby(ctx, m.Zones, m.KeepTied))
+	return &pb.SetStandbyResponse{}, toConnect(p.svc.SetStandby(ctx, m.Zones, m.KeepTied))
 }
 
 func (p *rpc) TakeOver(ctx context.Context, m *pb.TakeOverRequest) (*pb.TakeOverResponse, error) {
-	sites, err := p.opt.sites.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	r, err := sites.TakeOver(ctx, m.AcceptLoss)
+	r, err := p.svc.TakeOver(ctx, m.AcceptLoss)
 	return &pb.TakeOverResponse{Out: r.Out, Groups: each(r.Groups, func(g service.TakenGroup) *pb.TakenGroup {
 		out := &pb.TakenGroup{Name: g.Name, Outcome: string(g.Outcome), Survivors: g.Survivors, Number: g.Number}
 		out.SilenceNs, out.OrLater = int64(g.Silence), g.OrLater

@@ -10,7 +10,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -76,7 +78,7 @@ func TestAdministration(t *testing.T) {
 	defer done()
 	ctx := context.Background()
 	groups, err := rpc.ListGroups(ctx, &pb.ListGroupsRequest{})
-	if err != nil || len(groups.Groups) != 1 || groups.Groups[0].Spec.Engine != "raft" {
+	if err != nil || len(groups.Groups) != 2 || groups.Groups[0].Spec.Name != "orders" || groups.Groups[0].Spec.Engine != "raft" {
 		t.Fatalf("%v, %v", groups, err)
 	}
 	st, err := rpc.GroupStatus(ctx, &pb.GroupStatusRequest{Group: "orders"})
@@ -86,8 +88,8 @@ func TestAdministration(t *testing.T) {
 	if st, err = rpc.GroupStatus(ctx, &pb.GroupStatusRequest{Group: "orders", Local: true}); err != nil || len(st.Replicas) != 1 || st.Replicas[0].Role != "leader" {
 		t.Errorf("%v, %v", st, err)
 	}
-	made, err := rpc.CreateGroup(ctx, &pb.CreateGroupRequest{Spec: &pb.GroupSpec{Name: "new", Engine: "raft", Replicas: 3, Nodes: []string{"a"}, Limits: &pb.Limits{Sessions: 7}}})
-	if err != nil || made.Group.Spec.Limits.Sessions != 7 || made.Group.Spec.Nodes[0] != "a" {
+	made, err := rpc.CreateGroup(ctx, &pb.CreateGroupRequest{Spec: &pb.GroupSpec{Name: "new", Machine: "builtin:kv", Replicas: 1, Nodes: []string{"n1"}, Limits: &pb.Limits{Sessions: 7}}})
+	if err != nil || made.Group.Spec.Limits.Sessions != 7 || made.Group.Spec.Nodes[0] != string(p.Node(0).Self().ID) {
 		t.Errorf("%v, %v", made, err)
 	}
 	failsWith := func(code string, err error) {
@@ -96,16 +98,13 @@ func TestAdministration(t *testing.T) {
 			t.Errorf("got %s (%s), want %s", d.Code, d.Message, code)
 		}
 	}
-	_, err = rpc.CreateGroup(ctx, &pb.CreateGroupRequest{Spec: &pb.GroupSpec{Name: "orders"}})
+	_, err = rpc.CreateGroup(ctx, &pb.CreateGroupRequest{Spec: &pb.GroupSpec{Name: "orders", Machine: "builtin:kv", Replicas: 1, Quota: 1 << 30}})
 	failsWith(pb.CodeGroupExists, err)
 	_, err = rpc.CreateGroup(ctx, &pb.CreateGroupRequest{})
 	failsWith(pb.CodeInvalid, err)
 	_, err = rpc.DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: "orders", Confirm: "order"})
 	failsWith(pb.CodeInvalid, err)
-	if _, err = rpc.DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: "orders", Confirm: "orders"}); err != nil {
-		t.Error(err)
-	}
-	if _, err = rpc.ChangeMembership(ctx, &pb.ChangeMembershipRequest{Group: "orders", Op: pb.ChangeOp_CHANGE_OP_PROMOTE, Node: "n1"}); err != nil {
+	if _, err = rpc.DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: "new", Confirm: "new"}); err != nil {
 		t.Error(err)
 	}
 	_, err = rpc.ChangeMembership(ctx, &pb.ChangeMembershipRequest{Group: "orders", Op: pb.ChangeOp_CHANGE_OP_REMOVE, Node: "n9"})
@@ -128,7 +127,7 @@ func TestAdministration(t *testing.T) {
 	if nodes, err := rpc.ListNodes(ctx, &pb.ListNodesRequest{}); err != nil || len(nodes.Nodes) != 1 || nodes.Nodes[0].ClientAddr != p.addr {
 		t.Errorf("%v, %v", nodes, err)
 	}
-	if s, err := rpc.Status(ctx, &pb.StatusRequest{}); err != nil || !s.Ready || s.Groups[0] != "orders" || s.Node.Name != "n1" {
+	if s, err := rpc.Status(ctx, &pb.StatusRequest{}); err != nil || !s.Ready || !slices.Contains(s.Groups, "orders") || s.Node.Name != "n1" {
 		t.Errorf("%v, %v", s, err)
 	}
 	if v, err := rpc.Version(ctx, &pb.VersionRequest{}); err != nil || v.Version != "test" || v.Go == "" {
@@ -232,7 +231,7 @@ func TestSnapshotStreams(t *testing.T) {
 	rpc, done := p.rpcClient(connect.WithGRPC())
 	defer done()
 	ctx := context.Background()
-	big := strings.Repeat("v", 700<<10) // more than two chunks
+	big := noise(700 << 10) // more than two chunks
 	p.want(p.do("PUT", "/v1/groups/orders/kv/a", big), 200, "")
 	save, err := rpc.SaveSnapshot(ctx, &pb.SaveSnapshotRequest{Group: "orders"})
 	if err != nil {
@@ -246,7 +245,7 @@ func TestSnapshotStreams(t *testing.T) {
 		chunks++
 		rep = save.Msg().Report
 	}
-	if save.Err() != nil || rep.GetNumber() != 1 || int64(len(archive)) != rep.Bytes || chunks < 3 {
+	if save.Err() != nil || rep.GetNumber() != 1 || rep.Bytes < int64(len(big)) || chunks < 3 {
 		t.Fatalf("%d chunks, report %v, %v", chunks, rep, save.Err())
 	}
 	p.want(p.do("PUT", "/v1/groups/orders/kv/a", "changed"), 200, "")
@@ -423,7 +422,15 @@ func TestReflection(t *testing.T) {
 }
 
 func TestGRPCHealth(t *testing.T) {
-	p := serve(t, nil)
+	var unready atomic.Bool
+	p := serve(t, func(c *server.Config) {
+		c.Missing = func() []string {
+			if unready.Load() {
+				return []string{"the moon is not full"}
+			}
+			return nil
+		}
+	})
 	proto := new(http.Protocols)
 	proto.SetUnencryptedHTTP2(true)
 	tr := &http.Transport{Protocols: proto}
@@ -455,12 +462,12 @@ func TestGRPCHealth(t *testing.T) {
 	if !w.Receive() || w.Msg().Status != healthpb.HealthCheckResponse_SERVING {
 		t.Fatalf("watch: %v", w.Err())
 	}
-	p.Lead(-1)
+	unready.Store(true)
 	if !w.Receive() || w.Msg().Status != healthpb.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("watch without a leader: %v, %v", w.Msg(), w.Err())
+		t.Errorf("watch of an unready node: %v, %v", w.Msg(), w.Err())
 	}
 	if st, _ := ask(""); st != healthpb.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("check without a leader: %v", st)
+		t.Errorf("check of an unready node: %v", st)
 	}
 }
 

@@ -17,7 +17,7 @@ func (p *rpc) TryUpgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.Upgrade
 
 func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun bool) (*pb.UpgradeResponse, error) {
 	o := service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom, AllowDowngrade: m.AllowDowngrade}
-	rep, err := p.opt.upgrader.UpgradeWith(ctx, m.Group, m.Machine, o)
+	rep, err := p.svc.Upgrade(ctx, m.Group, m.Machine, o)
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -37,15 +37,11 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 
 func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveResponse, error) {
 	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss, AllowDowngrade: m.AllowDowngrade}
-	return &pb.ResolveResponse{}, toConnect(p.opt.upgrader.ResolveDropping(ctx, m.Group, r, m.DropFields))
+	return &pb.ResolveResponse{}, toConnect(p.svc.Resolve(ctx, m.Group, r, m.DropFields...))
 }
 
 func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertResponse, error) {
-	reverter, err := p.opt.reverter.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	rep, err := reverter.Revert(ctx, m.Group, service.RevertOptions{From: m.FromMachine, DryRun: m.DryRun, AcceptLoss: m.AcceptLoss})
+	rep, err := p.svc.Revert(ctx, m.Group, service.RevertOptions{From: m.FromMachine, DryRun: m.DryRun, AcceptLoss: m.AcceptLoss})
 	if err != nil {
 		return nil, toConnect(err)
 	}

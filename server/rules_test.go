@@ -67,7 +67,7 @@ func (f *fakeRules) RemoveAccess(_ context.Context, name string) error {
 // TestRemovedTokenEndsATail: when a token is removed, a tail that uses it ends with an
 // error that says why.
 func TestRemovedTokenEndsATail(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	read := []service.AccessRule{{Right: service.MayRead, Groups: "orders"}}
 	ann, bob := service.Grant{Name: "ann", Token: hashOf("ann"), Rules: read}, service.Grant{Name: "bob", Token: hashOf("bob"), Rules: read}
 	rules.set(ann, bob)
@@ -114,7 +114,7 @@ func TestRemovedTokenEndsATail(t *testing.T) {
 }
 
 func TestCertificates(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set(service.Grant{Name: "ann", Certificate: "client/ann", Rules: []service.AccessRule{{Right: service.MayWrite, Groups: "*"}}})
 	s := newServer(t, Config{Service: rules, AdminToken: "admin"})
 	request := func(verified bool, uri string, headers ...string) *http.Request {
@@ -181,7 +181,7 @@ func (p *blockedPipe) interrupt() bool                 { close(p.closed); return
 // TestRulesOnAStream: every command and read of a stream is checked. The stream ends when
 // its token is removed.
 func TestRulesOnAStream(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayWrite, Groups: "orders", Keys: "a/"}}})
 	s := newServer(t, Config{Service: rules, AdminToken: "admin"})
 	who := s.callers.sender(&http.Request{Header: http.Header{"Authorization": {"Bearer ann"}}})
@@ -229,7 +229,7 @@ func (n joiningNode) KnowsAccessRules() bool {
 
 // Clients give up at 401, and try another node at 503.
 func TestJoiningNodeCallsNoTokenInvalid(t *testing.T) {
-	node := joiningNode{&fakeRules{Node: servertest.New(1).Node(0)}}
+	node := joiningNode{&fakeRules{Node: servertest.New(t, 1).Node(0)}}
 	node.set()
 	s := newServer(t, Config{Service: node, AdminToken: "admin"})
 	statuses := func() (all []int) {
@@ -263,7 +263,7 @@ func answerTo(s *Server, path, token string) string {
 }
 
 func TestNodeWithoutTokenServesNoClusterWithRules(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set()
 	s := newServer(t, Config{Service: rules})
 	expect := func(path, want string) {
@@ -290,7 +290,7 @@ func TestNodeWithoutTokenServesNoClusterWithRules(t *testing.T) {
 }
 
 func TestSuspendedTokenIsRefusedForNow(t *testing.T) {
-	s := newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: "old\nmoved"})
+	s := newServer(t, Config{Service: servertest.New(t, 1).Node(0), AdminToken: "old\nmoved"})
 	if err := s.SetTokensSuspending("new", "moved", "old\nmoved"); err != nil {
 		t.Fatal(err)
 	}

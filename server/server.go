@@ -30,7 +30,6 @@ import (
 type Server struct {
 	cfg          Config
 	svc          service.Service
-	opt          adapters // the optional interfaces of svc
 	metrics      *metrics
 	callers      callers
 	places       *places
@@ -69,7 +68,7 @@ func New(c Config) (*Server, error) {
 		return nil, fmt.Errorf("server metrics: %w", err)
 	}
 	s := &Server{
-		cfg: c, svc: c.Service, opt: adapt(c.Service), metrics: m, pools: pools,
+		cfg: c, svc: c.Service, metrics: m, pools: pools,
 		guard:  newGuard(&c),
 		rpcErr: connect.NewErrorWriter(),
 	}
@@ -95,12 +94,10 @@ func New(c Config) (*Server, error) {
 	if s.auditLog != nil {
 		s.loops.Go(func() { s.auditLog.run(s.ctx) })
 	}
-	if rules, err := s.opt.access.get(); err == nil {
-		if s.callers.open {
-			s.callers.tokenless = &tokenless{svc: s.svc, rules: rules, catalogue: s.opt.catalogue, log: c.Logger}
-		}
-		s.followRules(rules)
+	if s.callers.open {
+		s.callers.tokenless = &tokenless{svc: s.svc, log: c.Logger}
 	}
+	s.followRules()
 	return s, nil
 }
 

@@ -3,6 +3,7 @@ package server_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/servertest"
@@ -60,7 +63,7 @@ func serveInBubble(t *testing.T, edit func(*server.Config)) *port {
 
 func serveOn(t *testing.T, l net.Listener, dial func(context.Context, string, string) (net.Conn, error), edit func(*server.Config)) *port {
 	t.Helper()
-	c := servertest.New(1)
+	c := servertest.New(t, 1)
 	cfg := server.Config{Service: c.Node(0), Version: "test"}
 	if edit != nil {
 		edit(&cfg)
@@ -214,12 +217,6 @@ func TestReadiness(t *testing.T) {
 			t.Errorf("missing %q, want %q", body.Missing, want)
 		}
 	}
-	p.Node(0).SetMachineState("replaying")
-	missing("the machine is replaying")
-	p.Node(0).SetMachineState("")
-	p.Lead(-1)
-	missing("no leader")
-	p.Lead(0)
 	extra = "the moon is not full"
 	missing("the moon")
 	extra = ""
@@ -274,9 +271,16 @@ func TestTailOverHTTP(t *testing.T) {
 	p.want(p.do("GET", "/v1/groups/nobody/tail", ""), 404, pb.CodeNoSuchGroup)
 }
 
+// noise returns bytes that a backup cannot compress.
+func noise(n int) string {
+	b := make([]byte, n)
+	_, _ = rand.Read(b)
+	return string(b)
+}
+
 func TestSnapshotOverHTTP(t *testing.T) {
 	p := serve(t, nil)
-	big := strings.Repeat("v", 300<<10)
+	big := noise(300 << 10)
 	p.want(p.do("PUT", "/v1/groups/orders/kv/a", big), 200, "")
 	resp, err := p.http.Get(p.base + "/v1/groups/orders/snapshot")
 	if err != nil {
@@ -301,10 +305,12 @@ func TestSnapshotOverHTTP(t *testing.T) {
 	p.Lead(-1)
 	p.want(p.do("GET", "/v1/groups/orders/snapshot", ""), 503, pb.CodeNoQuorum)
 	p.want(p.do("GET", "/v1/groups/nobody/snapshot?consistency=stale", ""), 404, pb.CodeNoSuchGroup)
-	if r := p.want(p.do("GET", "/v1/groups/orders/snapshot?consistency=stale", ""), 200, ""); !strings.Contains(r.body, big) {
+	stale := p.want(p.do("GET", "/v1/groups/orders/snapshot?consistency=stale", ""), 200, "")
+	p.Lead(0)
+	p.want(p.do("PUT", "/v1/groups/orders/snapshot", stale.body), 200, "")
+	if r := p.want(p.do("GET", "/v1/groups/orders/kv/a", ""), 200, ""); r.body != big {
 		t.Error("a stale backup without a leader lacks the value")
 	}
-	p.Lead(0)
 
 	// If the client stops in the middle of its upload, nothing is restored.
 	conn, err := net.Dial("tcp", p.addr)
@@ -376,13 +382,14 @@ func TestCloseEndsNewConnections(t *testing.T) {
 
 // Requests that wait for an event do not delay Close.
 func TestCloseEndsWaits(t *testing.T) {
-	p := serve(t, nil)
+	var waits atomic.Int32
+	p := serve(t, func(c *server.Config) { c.Service = waitCounter{c.Service, &waits} })
 	got := make(chan reply, 2)
 	go func() { got <- p.do("GET", "/v1/groups/orders/kv/a?index=0&wait=5m", "") }()
 	go func() {
 		got <- p.do("POST", pb.DiarchyWaitIndexProcedure, `{"group":"orders","timeoutMs":300000}`, "Content-Type: application/json")
 	}()
-	eventually.True(t, "two requests wait for an index", func() bool { return p.Watching() == 2 })
+	eventually.True(t, "two requests wait for an index", func() bool { return waits.Load() == 2 })
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	if err := p.s.Close(ctx); err != nil || ctx.Err() != nil {
@@ -395,8 +402,20 @@ func TestCloseEndsWaits(t *testing.T) {
 	}
 }
 
+// waitCounter counts the calls of WaitAfter that are in progress.
+type waitCounter struct {
+	service.Service
+	waits *atomic.Int32
+}
+
+func (w waitCounter) WaitAfter(ctx context.Context, group string, after service.Token) (service.Token, error) {
+	w.waits.Add(1)
+	defer w.waits.Add(-1)
+	return w.Service.WaitAfter(ctx, group, after)
+}
+
 func TestInvalidConfig(t *testing.T) {
-	c := servertest.New(1)
+	c := servertest.New(t, 1)
 	for name, cfg := range map[string]server.Config{
 		"no service":  {},
 		"only reader": {Service: c.Node(0), ReadToken: "r"},

@@ -90,7 +90,7 @@ func (s *Server) putSnapshot(w http.ResponseWriter, r *request) error {
 	if err := cmp.Or(badVersion, badLoss, badAccess, badInherit, s.callers.checkRestore(o)); err != nil {
 		return err
 	}
-	rep, err := s.opt.restorer.Restore(r.Context(), r.group, r.Body, o)
+	rep, err := s.svc.Restore(r.Context(), r.group, r.Body, o)
 	if err != nil {
 		return err
 	}

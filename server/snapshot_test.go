@@ -16,10 +16,6 @@ import (
 // olderMachine is a node whose machines are older than every backup.
 type olderMachine struct{ service.Service }
 
-func (m olderMachine) RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return m.Restore(ctx, group, r, service.RestoreOptions{})
-}
-
 func (olderMachine) Restore(_ context.Context, _ string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	_, err := io.Copy(io.Discard, r)
 	if !o.AnyVersion {

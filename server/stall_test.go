@@ -21,7 +21,7 @@ import (
 // The stall timer of a request may fire just after the handler has returned. By then
 // net/http may reuse the request's objects, so the timer must not touch them.
 func TestStallTimerAfterTheRequest(t *testing.T) {
-	s, err := New(Config{Service: servertest.New(1).Node(0)})
+	s, err := New(Config{Service: servertest.New(t, 1).Node(0)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func (oneConn) Addr() net.Addr { return &net.TCPAddr{} }
 // The same as TestLongAnswerOverASlowNetwork, for clients of the gRPC method Stream.
 func TestLongAnswerOverSlowHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 2 * time.Second})
+		s, err := New(Config{Service: servertest.New(t, 1).Node(0), StallTimeout: 2 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +133,7 @@ func TestLongAnswerOverSlowHTTP(t *testing.T) {
 // it reads.
 func TestLongAnswerOverASlowNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 500 * time.Millisecond})
+		s, err := New(Config{Service: servertest.New(t, 1).Node(0), StallTimeout: 500 * time.Millisecond})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -326,6 +326,10 @@ func (notUTF8) Query(context.Context, string, service.ReadQuery) (service.Answer
 	return service.Answer{}, engine.ErrInvalid.Because("no account \xff")
 }
 
+func (n notUTF8) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(int, service.Answer, error)) {
+	servertest.QueryEach(ctx, n, group, queries, done)
+}
+
 func TestStreamWithTextThatIsNotUTF8(t *testing.T) {
 	overEach(t, func(t *testing.T, over string) {
 		p := serve(t, func(c *server.Config) { c.Service = notUTF8{c.Service.(*servertest.Node)} })

@@ -18,13 +18,9 @@ import (
 
 // switchEngine serves gRPC and the routes. A server that stops does not wait for the switch.
 func (s *Server) switchEngine(ctx context.Context, m *pb.SwitchEngineRequest, limit time.Duration) (service.SwitchReport, error) {
-	switcher, err := s.opt.switcher.get()
-	if err != nil {
-		return service.SwitchReport{}, err
-	}
 	ctx, cancel := s.waitContext(ctx, limit)
 	defer cancel()
-	return switcher.SwitchEngine(ctx, m.Group, service.SwitchRequest{
+	return s.svc.SwitchEngine(ctx, m.Group, service.SwitchRequest{
 		Engine: m.To.GetEngine(), Durability: m.To.GetDurability(), Options: m.To.GetOptions(), Wait: m.Wait, DryRun: m.DryRun, Cancel: m.Cancel,
 	})
 }
@@ -94,23 +90,14 @@ func eraPB(e service.EraStatus) *pb.ReplicaEra {
 	return &pb.ReplicaEra{Number: uint32(e.Number), Anchored: e.Anchored, Next: e.Next, NextError: service.ValidText(e.NextErr)}
 }
 
-// A purger is a Service with the method of framework.Node.
-type purger interface {
-	Purge(ctx context.Context, group string, dryRun bool) (service.PurgeReport, error)
-}
-
 // purgeRPC is the part of rpc that serves purges.
-type purgeRPC struct{ purger *optional[purger] }
+type purgeRPC struct{ svc service.Service }
 
 func (p purgeRPC) Purge(ctx context.Context, m *pb.PurgeRequest) (*pb.PurgeResponse, error) {
-	node, err := p.purger.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
 	if !m.DryRun && m.Confirm != m.Group {
 		return nil, toConnect(engine.ErrInvalid.Because("a purge cannot be undone: repeat the group's name in confirm, or ask for a dry run"))
 	}
-	rep, err := node.Purge(ctx, m.Group, m.DryRun)
+	rep, err := p.svc.Purge(ctx, m.Group, m.DryRun)
 	return &pb.PurgeResponse{
 		Number: rep.Number, Nodes: each(rep.Nodes, service.ValidText), Copies: each(rep.Copies, service.ValidText),
 		Remains: each(rep.Remains, service.ValidText), Obstacles: each(rep.Obstacles, service.ValidText),

@@ -58,7 +58,7 @@ func (s *Server) tail(ctx context.Context, group string, from service.Token, sen
 	p := &tailBuffer{tab: tabOf(ctx), wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		err := s.opt.follower.TailFrom(ctx, group, from, func(e service.TailEntry) error { return p.put(ctx, e) })
+		err := s.svc.TailFrom(ctx, group, from, func(e service.TailEntry) error { return p.put(ctx, e) })
 		p.end(err)
 	})
 	defer func() { _, leases, _, _ := p.take(); release(leases) }()
@@ -205,7 +205,7 @@ func (s *Server) nextNumber(ctx context.Context, group string) (_ uint64, err er
 	var now service.Token
 	for _, limit := range []time.Duration{time.Millisecond, tailFirst, s.cfg.RequestTimeout} {
 		limited, cancel := s.waitContext(ctx, limit)
-		now, err = s.opt.follower.WaitAfter(limited, group, service.Token{})
+		now, err = s.svc.WaitAfter(limited, group, service.Token{})
 		late := limited.Err() != nil
 		if cancel(); err == nil || !late {
 			break

@@ -245,13 +245,3 @@ func TestAnswerThatIsReadyNeedsNoRoomToWait(t *testing.T) {
 		n.want(n.begin("ann", "GET", call, nil), 200, `"job"`)
 	})
 }
-
-func TestAServiceWithoutEventsOrCallers(t *testing.T) {
-	p := serve(t, func(c *server.Config) { c.Service = struct{ service.Service }{c.Service} })
-	session := "/v1/groups/orders/sessions/" + deskSession
-	for path, method := range map[string]string{
-		"/v1/groups/orders/events?topic=a": "GET", session + "?ttl=5s": "PUT", session + "/keepalive": "POST", session + "/calls/1": "GET", session + "/calls/2": "DELETE",
-	} {
-		p.want(p.do(method, path, ""), 501, pb.CodeUnsupported)
-	}
-}

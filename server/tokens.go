@@ -49,10 +49,8 @@ var everybody = &caller{name: "everybody", all: admin, isEverybody: true}
 // tokenless decides whether a server without an administrator token serves. It would ignore the cluster's access rules, so
 // it refuses while there are any.
 type tokenless struct {
-	svc       service.Service
-	rules     service.Access
-	catalogue catalogueSource
-	log       *slog.Logger
+	svc service.Service
+	log *slog.Logger
 
 	everybody atomic.Pointer[caller] // its life ends when rules arrive
 }
@@ -61,7 +59,7 @@ func (t *tokenless) isClosed() bool {
 	if t == nil {
 		return false
 	}
-	list, _ := t.rules.AccessRules()
+	list, _ := t.svc.AccessRules()
 	return len(list) > 0
 }
 
@@ -70,7 +68,7 @@ func (t *tokenless) check(n need) error {
 	if t == nil {
 		return nil
 	}
-	hasCatalogue := t.catalogue.HasCatalogue() // first, because the rules arrive with it
+	hasCatalogue := t.svc.HasCatalogue() // first, because the rules arrive with it
 	if t.isClosed() {
 		return errNeedsTokenFile
 	}
@@ -231,8 +229,8 @@ func (s *Server) SetTokensSuspending(adminToken, readToken, suspended string) er
 }
 
 // followRules applies the access rules of the cluster until the server closes.
-func (s *Server) followRules(rules service.Access) {
-	changed := s.loadRules(rules)
+func (s *Server) followRules() {
+	changed := s.loadRules()
 	s.loops.Go(func() {
 		for {
 			select {
@@ -240,16 +238,16 @@ func (s *Server) followRules(rules service.Access) {
 			case <-s.ctx.Done():
 				return
 			}
-			changed = s.loadRules(rules)
+			changed = s.loadRules()
 		}
 	})
 }
 
 // loadRules returns a channel that is closed when it must be called again.
-func (s *Server) loadRules(rules service.Access) <-chan struct{} {
-	_, changed := rules.AccessRules()
-	known := s.opt.rulesSource.KnowsAccessRules()
-	list, _ := rules.AccessRules() // at least as new as "known"
+func (s *Server) loadRules() <-chan struct{} {
+	_, changed := s.svc.AccessRules()
+	known := s.svc.KnowsAccessRules()
+	list, _ := s.svc.AccessRules() // at least as new as "known"
 	if t := s.callers.tokenless; t != nil {
 		t.follow(len(list) > 0)
 		return changed

@@ -11,7 +11,7 @@ import (
 // TestTracedRoute: a watch must count as a stream. A stream gets no span of its own,
 // because the span would last for days, and be lost when the node stops.
 func TestTracedRoute(t *testing.T) {
-	s, err := New(Config{Service: servertest.New(1).Node(0)})
+	s, err := New(Config{Service: servertest.New(t, 1).Node(0)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 
 // resultBytesOf returns a group's limits.result_bytes, or the default if this node does not know it.
 func (s *Server) resultBytesOf(group string) int {
-	l := service.Limits{ResultBytes: s.opt.resultLimits.ResultBytes(group)}
+	l := service.Limits{ResultBytes: s.svc.ResultBytes(group)}
 	return l.WithDefaults().ResultBytes
 }
 

@@ -11,10 +11,7 @@ import (
 )
 
 // waitNamer refuses every wait with the name of its client.
-type waitNamer struct {
-	service.Service
-	service.Callers
-}
+type waitNamer struct{ service.Service }
 
 func (waitNamer) NextEvents(_ context.Context, _ string, q service.EventQuery) (service.EventPage, error) {
 	return service.EventPage{}, engine.ErrConflict.Because("a wait of (%s)", q.Client)

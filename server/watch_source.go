@@ -190,7 +190,7 @@ func (w *watchSource) skipTo(watch *kv.Watch, number uint64) {
 }
 
 func (w *watchSource) nextCommand(ctx context.Context) error {
-	now, err := w.s.opt.follower.WaitAfter(ctx, w.group, w.last)
+	now, err := w.s.svc.WaitAfter(ctx, w.group, w.last)
 	if err == nil {
 		w.last.Number = max(w.last.Number, now.Number)
 	}

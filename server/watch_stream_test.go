@@ -15,7 +15,7 @@ import (
 
 // TestEachWatchNeedsItsRights, although they share a call. A watch ends when its token is removed.
 func TestEachWatchNeedsItsRights(t *testing.T) {
-	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules := &fakeRules{Node: servertest.New(t, 1).Node(0)}
 	rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayRead, Groups: servertest.GroupName, Keys: "a/"}}})
 	s := newServer(t, Config{Service: rules, AdminToken: "admin"})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -23,7 +23,7 @@ func (fullDisk) Backup(context.Context, string, io.Writer) (service.SnapshotRepo
 
 func TestBackupThatNeverBeginsNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		withServedTarget(t, fullDisk{servertest.New(1).Node(0)}, func(node *target) {
+		withServedTarget(t, fullDisk{servertest.New(t, 1).Node(0)}, func(node *target) {
 			node.timeout = 8 * time.Second
 			_, err := clusterClient{node}.Backup(t.Context(), servertest.GroupName, io.Discard)
 			if err == nil || !strings.Contains(err.Error(), "no space") || strings.Contains(err.Error(), "leader") {

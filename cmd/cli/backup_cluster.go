@@ -116,7 +116,8 @@ func (c clusterClient) Backup(ctx context.Context, group string, w io.Writer) (s
 	return service.SnapshotReport{Number: r.GetNumber(), Bytes: r.GetBytes()}, nodeError(err)
 }
 
-func (c clusterClient) Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error) {
+// Upgrade ignores the options, because a restore sets none.
+func (c clusterClient) Upgrade(ctx context.Context, group, machine string, _ service.UpgradeOptions) (service.UpgradeReport, error) {
 	ctx, cancel := c.short(ctx)
 	defer cancel()
 	_, err := c.Group(group).Upgrade(ctx, machine)

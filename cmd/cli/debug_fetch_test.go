@@ -15,7 +15,7 @@ import (
 )
 
 func TestDebugThroughALoadBalancer(t *testing.T) {
-	cluster := servertest.New(3)
+	cluster := servertest.New(t, 3)
 	var backends []http.Handler // n3 is down
 	for i := range 2 {
 		s, err := server.New(server.Config{Service: cluster.Node(i)})

@@ -50,7 +50,7 @@ func TestDeployNamesTheMistake(t *testing.T) {
 }
 
 func TestInterruptedDeploySaysHowToFinish(t *testing.T) {
-	node, err := server.New(server.Config{Service: servertest.New(1).Node(0)})
+	node, err := server.New(server.Config{Service: servertest.New(t, 1).Node(0)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,10 +33,11 @@ func TestCheckWaitsWithoutLimitOnlyForAMachineThatRuns(t *testing.T) {
 		{"running", "down", false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			node := servertest.New(1).Node(0)
-			node.SetMachineState(c.machine)
-			time.AfterFunc(time.Minute, func() { node.SetMachineState(c.later) })
-			withServedTarget(t, slowChecker{node}, func(target *target) {
+			cluster := servertest.New(t, 1)
+			report := func(state string) { cluster.ReportMachine(func(m *service.MachineStatus) { m.State = state }) }
+			report(c.machine)
+			time.AfterFunc(time.Minute, func() { report(c.later) })
+			withServedTarget(t, slowChecker{cluster.Node(0)}, func(target *target) {
 				if c.hasTimeout {
 					target.given = target.timeout
 				}

@@ -46,7 +46,7 @@ func (s sealed) SwitchEngine(_ context.Context, _ string, r service.SwitchReques
 }
 
 func TestCommandsDuringASwitch(t *testing.T) {
-	s, err := server.New(server.Config{Service: sealed{Service: servertest.New(1).Node(0)}})
+	s, err := server.New(server.Config{Service: sealed{Service: servertest.New(t, 1).Node(0)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func (p purgeable) Purge(_ context.Context, group string, dryRun bool) (service.
 
 func TestGroupPurge(t *testing.T) {
 	var purges atomic.Int32
-	s, err := server.New(server.Config{Service: purgeable{servertest.New(1).Node(0), &purges}})
+	s, err := server.New(server.Config{Service: purgeable{servertest.New(t, 1).Node(0), &purges}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,6 +46,14 @@ func (m *moody) ClusterHealth(ctx context.Context) (h service.ClusterHealth, _ e
 	return h, err
 }
 
+func (*moody) State(context.Context, string, service.StateQuery) (service.State, error) {
+	return service.State{Current: true, Value: []byte("1")}, nil
+}
+
+func (*moody) Activity(context.Context, string, service.ActivityQuery) (service.Activity, error) {
+	return service.Activity{}, nil
+}
+
 // Nothing moves under the pointer when a problem appears or goes, and updates leave typing alone.
 func TestLivePageStandsStill_extended(t *testing.T) {
 	t.Parallel()

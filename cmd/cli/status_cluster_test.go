@@ -62,7 +62,7 @@ func (j judged) GroupStatus(ctx context.Context, group string) (service.GroupSta
 
 // serve returns the node's address.
 func (j judged) serve(t *testing.T) string {
-	j.Service = servertest.New(1).Node(0)
+	j.Service = servertest.New(t, 1).Node(0)
 	s, err := server.New(server.Config{Service: j, AdminToken: "right"})
 	if err != nil {
 		t.Fatal(err)

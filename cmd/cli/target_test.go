@@ -18,10 +18,10 @@ import (
 	"github.com/diarchy/diarchy/server"
 )
 
-// nodeInMemory starts a server with a simulated cluster, and returns its address.
+// nodeInMemory starts a server with one node in memory, and returns its address.
 func nodeInMemory(t *testing.T, c *tls.Config) string {
 	t.Helper()
-	cluster := servertest.New(1)
+	cluster := servertest.New(t, 1)
 	s, err := server.New(server.Config{Service: cluster.Node(0), TLS: c, AdminToken: "right"})
 	if err != nil {
 		t.Fatal(err)

@@ -171,7 +171,7 @@ func TestTimeoutEndsNoRestoreThatAdvances_extended(t *testing.T) {
 
 func TestATransferEndsOnlyWhenItsBytesStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		withServedTarget(t, servertest.New(1).Node(0), func(target *target) {
+		withServedTarget(t, servertest.New(t, 1).Node(0), func(target *target) {
 			target.given = 3 * time.Second
 			never, out := leaderOfGroup(servertest.GroupName), &counted{w: io.Discard}
 			never.isMet = func(*pb.GroupStatusResponse) bool { return false }

@@ -52,7 +52,7 @@ func TestCommandWaitsForAReplicaOnlyWhileItAnswers(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			leaves := time.Now().Add(c.leaves)
-			withServedTarget(t, slowRebuilder{servertest.New(1).Node(0), leaves, leaves.Add(c.away)}, func(target *target) {
+			withServedTarget(t, slowRebuilder{servertest.New(t, 1).Node(0), leaves, leaves.Add(c.away)}, func(target *target) {
 				if c.hasTimeout {
 					target.given = target.timeout
 				}

@@ -2,28 +2,12 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// Access is for services that store access rules: which tokens and client certificates may
-// do what. *Node implements it. The client port applies the rules (package server). Access
-// is not part of Service, because older implementations of Service must still compile.
-type Access interface {
-	// AccessRules returns the rules that this node knows, and a channel that is closed
-	// when they change. The list must not be changed.
-	AccessRules() (list []Grant, changed <-chan struct{})
-	// SetAccess adds a grant, or changes an existing one: its rules if g has any, and its rate
-	// limit if g has one. It is idempotent.
-	SetAccess(ctx context.Context, g Grant) error
-	// RemoveAccess removes a grant. It returns when the grant no longer applies on this
-	// node.
-	RemoveAccess(ctx context.Context, name string) error
-}
 
 // Grant is what the holder of one token or client certificate may do.
 type Grant struct {

@@ -2,9 +2,7 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"io"
 	"regexp"
 	"strconv"
 	"strings"
@@ -106,14 +104,6 @@ func (u Until) String() string {
 		return time.Unix(0, u.Time).UTC().Format(time.RFC3339Nano)
 	}
 	return untilLatest
-}
-
-// Player is for services that can play an export. *Node implements it.
-type Player interface {
-	// Play runs an export on machines of this node, and writes a backup of the state at which it stops. That has a
-	// PlayReport. No group changes, and the named one need not exist: it only says whose deployed programs may run.
-	// All errors mean "did not happen".
-	Play(ctx context.Context, group string, export io.Reader, until Until, backup io.Writer) error
 }
 
 // A PlayReport describes a state that an export was played to.

@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"strings"
 )
@@ -90,13 +89,4 @@ func (r *Replay) String() string {
 		same = fmt.Sprintf(" (the same until %d)", r.Agreed)
 	}
 	return fmt.Sprintf("its machine has executed the log again, and has other results or another state at command %d than the group had then%s; %s", r.Differs, same, change)
-}
-
-// Accepter is an optional interface of a Service. *Node implements it.
-type Accepter interface {
-	// Accept ends the problems that a group's replicas report in MachineStatus.Replay. If replays have differed,
-	// the leader's present state becomes the group's, and the other replicas are rebuilt from it. That is refused
-	// with ErrConflict while a voter still serves the former state. If Accept is interrupted, replicas may stay
-	// quarantined until Service.Rebuild.
-	Accept(ctx context.Context, group string) error
 }

@@ -1,33 +1,16 @@
 package service
 
 import (
-	"context"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// Callers is an optional interface of a Service. *Node implements it. It serves the sessions that have a
-// timeout, and calls: the commands that a machine answers later.
-type Callers interface {
-	// KeepAlive starts a session's timeout anew. If it returns nil, the session does not time out until
-	// SessionOptions.Timeout after KeepAlive was called. If the session has ended, or belongs to another
-	// owner, the error is ErrSessionExpired. It writes nothing to the log.
-	KeepAlive(ctx context.Context, group string, id SessionID, owner Owner) error
-	// AwaitCalls waits until some of the calls have ended, and returns those, or as many as fit into
-	// CallEndsBytes. If ctx ends first, it returns none, and no error. It works on any node, and may be
-	// repeated. The errors are those of WaitIndex.
-	AwaitCalls(ctx context.Context, group string, c Calls) ([]CallEnd, error)
-	// GiveUp tells the machine that nobody waits for one call, and returns how that call has ended: it
-	// may have been answered before. It may be repeated.
-	GiveUp(ctx context.Context, group string, c Calls) (CallEnd, error)
-}
-
 // Later reports whether the command is a call: the machine has executed it, and will answer it later.
 func (r *Receipt) Later() bool { return r.Err == fsm.Later }
 
-// The limits of Callers.
+// The limits of Service.AwaitCalls and of sessions with a timeout.
 const (
 	// CallsMax is how many calls AwaitCalls takes.
 	CallsMax = 512

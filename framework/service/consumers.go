@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -10,34 +9,6 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 )
-
-// Consumers is for services with durable consumers. framework.Node implements it.
-//
-// From its creation, a consumer gets every matching event of its group, in order and at least once. The group's
-// leader answers all methods. Besides the errors of a read or a command, they return ErrNoSuchConsumer, and
-// ErrUnsupported below feature level 8.
-type Consumers interface {
-	// ListConsumers returns the group's consumers, sorted by name.
-	ListConsumers(ctx context.Context, group string) ([]ConsumerStatus, error)
-	// ChangeConsumer makes a change through the group's log. Each may be repeated, but a repeated ConsumerDelete gets
-	// ErrNoSuchConsumer.
-	ChangeConsumer(ctx context.Context, group string, c ConsumerChange) error
-	// FetchEvents makes the caller the consumer's active process if no other is, and returns the next events. It
-	// acknowledges nothing, and may be repeated. A batch that begins with the same event as the one before has half
-	// as many events, and batches grow again after it. Further errors, of which the last two have Error.LastEvent:
-	//   - ErrConsumerReplaced: Fetch.Turn has ended.
-	//   - ErrConsumerRewound: a restore, revert or recovery has stopped the consumer, or has undone Fetch.After.
-	//   - ErrCompacted: events after Fetch.After were acknowledged already, so the caller's store has lost them. Or a
-	//     corrected restore has stopped the consumer, and has brought back acknowledged events that the store has undone.
-	FetchEvents(ctx context.Context, group string, f Fetch) (Delivery, error)
-}
-
-// EventSkipper is for services that count the events of a ConsumerSkip. framework.Node implements it.
-type EventSkipper interface {
-	// SkipEvents makes a ConsumerSkip, and returns how many events it has dropped. That leaves out those of an earlier
-	// attempt whose response was lost. It is DroppedUnknown if the group's leader runs a release that does not count.
-	SkipEvents(ctx context.Context, group, consumer string, through EventID) (dropped int, err error)
-}
 
 // DroppedUnknown stands for the count of a skip that nobody has counted.
 const DroppedUnknown = -1

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"context"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -32,13 +31,6 @@ func (o OnCrash) Stored() OnCrash {
 		return ""
 	}
 	return o
-}
-
-// CrashPolicies is for services that can change GroupSpec.OnCrash. framework.Node implements it.
-type CrashPolicies interface {
-	// SetOnCrash returns nil when the group's replicas that can be reached follow the new value. It does
-	// not end a halt.
-	SetOnCrash(ctx context.Context, group string, do OnCrash) error
 }
 
 // SkippedCommand is a command that its group has skipped by itself.

@@ -2,8 +2,8 @@
 // embeds it: the Service interface with its requests and answers, the specification of
 // a group with its limits, and the status of nodes, groups and replicas.
 //
-// Audience: programs that use a node's own methods, or wrap a node for package server.
+// Audience: programs that use a node's own methods.
 //
 // The Node of package framework implements Service. Read service.go first, then
-// groupspec.go and status.go.
+// requests.go, groupspec.go and status.go.
 package service

@@ -1,16 +1,5 @@
 package service
 
-import "context"
-
-// Drainer is for services whose nodes can leave the cluster for good. framework.Node implements
-// it.
-type Drainer interface {
-	// DrainNode takes one step: it moves one replica from the node to another, or makes
-	// the node leave the cluster if it has no replicas left. Repeat the call until Done is
-	// set. The call may be interrupted at any time. The node may be dead.
-	DrainNode(ctx context.Context, r DrainRequest) (DrainReport, error)
-}
-
 // DrainRequest names the node, by name or id.
 type DrainRequest struct {
 	Node string

@@ -2,19 +2,10 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"maps"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// Switcher is an optional interface of a Service. *Node implements it.
-type Switcher interface {
-	// SwitchEngine moves a running group to another engine, or to other settings of its engine. The
-	// cluster carries the switch out by itself. The same request may be repeated. If something stands in
-	// the way, nothing is changed, and the error says what; a dry run lists it in the report instead.
-	SwitchEngine(ctx context.Context, group string, r SwitchRequest) (SwitchReport, error)
-}
 
 // A SwitchRequest says what a group is to run on. What it leaves out stays as it is.
 type SwitchRequest struct {

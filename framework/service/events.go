@@ -2,7 +2,6 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"math"
@@ -12,17 +11,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// EventSource is an optional interface of a Service. *Node implements it.
-type EventSource interface {
-	// NextEvents waits for events of the group's machine, and returns the first of them, in order. Call it
-	// again with the page's Position, on any node. A waiting call costs nothing until an event matches.
-	//
-	// The page is empty, without an error, if the query has no position, if ctx has ended, or if the
-	// position has become old and should be replaced. The errors are those of WaitIndex, ErrCompacted if
-	// events after the position are no longer kept, and ErrUnsupported if the machine has no events.
-	NextEvents(ctx context.Context, group string, q EventQuery) (EventPage, error)
-}
 
 // An EventQuery selects events.
 type EventQuery struct {

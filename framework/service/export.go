@@ -1,17 +1,5 @@
 package service
 
-import (
-	"context"
-	"io"
-)
-
-// Exporter is for services that can export a group. *Node implements it.
-type Exporter interface {
-	// Export writes the oldest state that the group's leader still has, and the log since. That includes
-	// every command that was answered before the call. It needs no machine, so it works for a halted group.
-	Export(ctx context.Context, group string, w io.Writer) (SnapshotReport, error)
-}
-
 // ExportReport says how far back an export reaches. Times are the group's, in Unix nanoseconds.
 type ExportReport struct {
 	// AfterNumber and AfterTime are those of the state with which it begins. Both are 0 if that is the

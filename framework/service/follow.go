@@ -1,23 +1,6 @@
 package service
 
-import (
-	"context"
-
-	"github.com/diarchy/diarchy/framework/engine"
-)
-
-// Follower is an optional interface of a Service. *Node implements it. Its methods are Tail and
-// WaitIndex for a caller that continues where it has stopped. A number alone is not enough for
-// that: after a restore or a recovery, and in a new group of the same name, it means another
-// command. So both methods take a Token, and return ErrOtherHistory if its history has ended. A
-// zero history stands for the present one.
-type Follower interface {
-	// TailFrom is Tail, beginning with the command from.Number.
-	TailFrom(ctx context.Context, group string, from Token, each func(TailEntry) error) error
-	// WaitAfter is WaitIndex. It returns the state reached, which has no higher number than
-	// the given one if ctx has ended first.
-	WaitAfter(ctx context.Context, group string, after Token) (Token, error)
-}
+import "github.com/diarchy/diarchy/framework/engine"
 
 // Follows reports whether t is a later state of the same history. If the earlier state has no
 // history, only the numbers count.

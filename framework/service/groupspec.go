@@ -168,10 +168,10 @@ type GroupSpec struct {
 	Options    map[string]string `json:"options,omitempty"`
 	Limits     Limits            `json:"limits"`
 	// Quota limits the size of the group's state, in bytes as its machine counts them; 0 for no limit.
-	// It can be changed later: see Quotas.
+	// It can be changed later: see Service.SetQuota.
 	Quota int64 `json:"quota,omitempty"`
 	// OnCrash is what the group does with a command that crashes its machine; "" means Halt. It can be
-	// changed later: see CrashPolicies.
+	// changed later: see Service.SetOnCrash.
 	OnCrash OnCrash `json:"on_crash,omitempty"`
 	// ForRestore asks for a group that refuses commands until a backup is restored into it. It is never set in the
 	// settings of a group that exists: see GroupInfo.RestoreFirst. A group in memory ignores it, and so does a cluster
@@ -184,7 +184,7 @@ type GroupSpec struct {
 
 // Limits influence the results of commands, so all replicas of a group must use the same
 // limits. A zero field takes the default, which is in the comment next to the field. Some can be
-// changed later: see LimitSetter.
+// changed later: see Service.SetLimits.
 type Limits struct {
 	CommandBytes       int `json:"command_bytes"`        // 1 MiB
 	ResultBytes        int `json:"result_bytes"`         // 1 MiB

@@ -1,20 +1,10 @@
 package service
 
 import (
-	"context"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// Health is for services that judge the health of their cluster. framework.Node implements it.
-// Package health has the rules.
-type Health interface {
-	// ClusterHealth asks every node once. It needs no quorum.
-	ClusterHealth(ctx context.Context) (ClusterHealth, error)
-	// Unready returns the reasons why this node answers a question with no; none for yes.
-	Unready(ctx context.Context, q Question) []string
-}
 
 // A Question is what a probe wants to know of a node.
 type Question string
@@ -90,7 +80,7 @@ type GroupHealth struct {
 	NeedsZones    []string `json:"needs_zones,omitempty"`
 	// MoveAdvances is true while the new replica of a move is starting, or getting closer to the leader's state.
 	MoveAdvances bool `json:"move_advances,omitempty"`
-	// Tied is true if the group is tied to its nodes: see Rebalancer.
+	// Tied is true if the group is tied to its nodes: see Service.SetTied.
 	Tied bool `json:"tied,omitempty"`
 	// Standby is nil unless the cluster has a standby.
 	Standby *GroupStandby `json:"standby,omitempty"`
@@ -187,7 +177,7 @@ type NodeHealth struct {
 	Version   string        `json:"version"`
 	Reachable bool          `json:"reachable"`
 	Draining  bool          `json:"draining,omitempty"`
-	// ReservedFor is how much longer the node is the only one that may be terminated: see TerminationReserver.
+	// ReservedFor is how much longer the node is the only one that may be terminated: see Service.ReserveTermination.
 	ReservedFor time.Duration `json:"reserved_for,omitempty"`
 	// Replicas is how many replicas the node has, and Leads how many of them lead.
 	Replicas int `json:"replicas"`

@@ -2,31 +2,12 @@ package service
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 )
-
-// Inspector is for services that show what a group's machine holds and does. *Node implements it. It
-// works for a halted group too. A replica collects nothing until somebody asks, and stops soon afterwards.
-type Inspector interface {
-	// State returns a part of the machine's state. All callers share the leader's capture, so it may be old. The error is
-	// ErrUnsupported if the machine's snapshots cannot be read, and ErrInvalid if the state has no such path.
-	State(ctx context.Context, group string, q StateQuery) (State, error)
-	// Activity returns what the machine of this node's replica has done lately, or without one the leader's. So
-	// a caller misses nothing when a crash moves the leadership.
-	Activity(ctx context.Context, group string, q ActivityQuery) (Activity, error)
-}
-
-// Selector is for services that run an operator's SQL. *Node implements it.
-type Selector interface {
-	// Select runs a statement that only reads on the leader's machine. It ends with ctx, or after
-	// SelectTimeMax. The error is ErrUnsupported if the machine is no database, and ErrInvalid if the statement fails or takes too long.
-	Select(ctx context.Context, group string, q SelectQuery) (Selection, error)
-}
 
 // A SelectQuery is one statement of SQL.
 type SelectQuery struct {

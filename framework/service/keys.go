@@ -1,7 +1,6 @@
 package service
 
 import (
-	"context"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -44,11 +43,3 @@ func (k IdempotencyKey) Unquoted() IdempotencyKey {
 }
 
 var keyEscapes = strings.NewReplacer(`\"`, `"`, `\\`, `\`)
-
-// Keys is for services that honor Command.Key. Others must not get one. framework.Node implements it.
-type Keys interface {
-	// HonorsKeys reports whether this node knows that every node of the cluster does, which then stays so.
-	HonorsKeys() bool
-	// CheckKeys asks the cluster unless HonorsKeys is true. It returns nil, ErrUnsupported, or another error without an answer.
-	CheckKeys(ctx context.Context) error
-}

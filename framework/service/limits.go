@@ -2,18 +2,10 @@ package service
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// LimitSetter is for services that can change a group's limits. framework.Node implements it.
-type LimitSetter interface {
-	// SetLimits changes the limits that are not zero, as far as Limits.CheckChange allows. When it returns nil, all later
-	// commands are executed with them.
-	SetLimits(ctx context.Context, group string, change Limits) error
-}
 
 // KeysMax is Keys, or its default.
 func (l Limits) KeysMax() int { return cmp.Or(l.Keys, 1_000_000) }

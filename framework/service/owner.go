@@ -1,7 +1,6 @@
 package service
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 )
@@ -17,10 +16,4 @@ type Owner uint64
 func OwnerOf(name string) Owner {
 	sum := sha256.Sum256([]byte(name))
 	return Owner(binary.LittleEndian.Uint64(sum[:]) | 1<<63)
-}
-
-// OwnedSessions is an optional interface of a Service. *Node implements it.
-type OwnedSessions interface {
-	// CloseSessionAs is like CloseSession, but fails with ErrDenied for another owner's session.
-	CloseSessionAs(ctx context.Context, group string, id SessionID, owner Owner) error
 }

@@ -1,25 +1,10 @@
 package service
 
 import (
-	"context"
-	"io"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
-
-// Deployer is an optional interface of a Service. *Node implements it. Programs travel as the bundles of package
-// programs. Each belongs to one name of a group, which need not exist yet.
-type Deployer interface {
-	// PutProgram gives a program to the group's nodes, and then lists it in the catalogue. CreateGroup, Upgrade and
-	// Resolve take its name from then on. It changes no group, and may be repeated, also with another signature.
-	// "by" names the sender in the list. The report has Machine and Key also after most errors.
-	PutProgram(ctx context.Context, group, by string, bundle io.Reader) (ProgramReport, error)
-	// GetProgram writes a bundle. The caller must check it.
-	GetProgram(ctx context.Context, group, machine string, w io.Writer) error
-	// Programs lists a group's programs.
-	Programs(ctx context.Context, group string) (Programs, error)
-}
 
 // DeployedPrefix begins GroupSpec.Machine for a deployed program, so that it never stands for another machine.
 const DeployedPrefix = "deployed:"

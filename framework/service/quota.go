@@ -1,14 +1,5 @@
 package service
 
-import "context"
-
-// Quotas is for services that can change a group's quota. framework.Node implements it.
-type Quotas interface {
-	// SetQuota changes GroupSpec.Quota; 0 removes the quota. When it returns nil, all later commands
-	// are executed with the new quota. It may be below the size of the state, which can then only shrink.
-	SetQuota(ctx context.Context, group string, bytes int64) error
-}
-
 // Usage is the size of a group's state and its quota, in bytes, as one replica has them.
 type Usage struct {
 	// Counted is false if the machine does not count its size. It then ignores the quota.

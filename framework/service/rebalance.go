@@ -1,20 +1,5 @@
 package service
 
-import "context"
-
-// Rebalancer is for services that move replicas, so that groups survive more and nodes have equal
-// shares. framework.Node implements it.
-type Rebalancer interface {
-	// Rebalance makes the next few moves, each of another group, and returns when they have ended.
-	// Repeat the call until Done is set. It may be interrupted at any time. A dry run changes
-	// nothing, and reports all moves.
-	Rebalance(ctx context.Context, dryRun bool) (RebalanceReport, error)
-	// SetAutoMoves says whether the cluster makes by itself the moves that let a group survive more.
-	SetAutoMoves(ctx context.Context, on bool) error
-	// SetTied says whether a group is left out of those moves, and of Rebalance.
-	SetTied(ctx context.Context, group string, tied bool) error
-}
-
 // RebalanceReport is the result of one call of Rebalance.
 type RebalanceReport struct {
 	Moves []PlannedMove

@@ -1,21 +1,6 @@
 package service
 
-import (
-	"context"
-
-	"github.com/diarchy/diarchy/framework/engine"
-)
-
-// Releases is for services whose nodes can be upgraded one after the other. *Node
-// implements it. Releases is not part of Service, because older implementations of Service
-// must still compile.
-type Releases interface {
-	// ReleaseStatus describes how far the upgrade of the nodes is.
-	ReleaseStatus(ctx context.Context) (ReleaseStatus, error)
-	// FinishUpgrade raises the cluster's feature level. Afterwards no node can go back to
-	// the earlier release. The call is only needed if a node is configured with ManualUpgrade.
-	FinishUpgrade(ctx context.Context) error
-}
+import "github.com/diarchy/diarchy/framework/engine"
 
 // ReleaseStatus describes the releases that the nodes run, and the feature level that the
 // cluster uses.

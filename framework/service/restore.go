@@ -1,20 +1,6 @@
 package service
 
-import (
-	"context"
-	"io"
-)
-
-// EmptyRestorer is for services that can restore a backup only if the group has no data that the
-// backup would replace. *Node implements it.
-type EmptyRestorer interface {
-	// RestoreEmpty works like RestoreBackup, but only if the group has never executed a
-	// command. Otherwise it returns ErrConflict and changes nothing. While the cluster is still at
-	// feature level 1, a command that arrives at the same moment as the restore can be lost.
-	RestoreEmpty(ctx context.Context, group string, r io.Reader) (SnapshotReport, error)
-}
-
-// RestoreOptions are the settings of Restorer.Restore.
+// RestoreOptions are the settings of Service.Restore.
 type RestoreOptions struct {
 	// OnlyEmpty refuses the restore like RestoreEmpty. The system group ignores it: its restore only creates groups, which
 	// stay empty until they are restored too (see GroupSpec.ForRestore).
@@ -34,10 +20,4 @@ type RestoreOptions struct {
 	Access *bool
 	// InheritAccess is that setting for the groups that a restore of the system group creates.
 	InheritAccess bool
-}
-
-// Restorer is for services that can restore a backup with options. *Node implements it.
-type Restorer interface {
-	// Restore works like RestoreBackup if the options are zero.
-	Restore(ctx context.Context, group string, r io.Reader, o RestoreOptions) (SnapshotReport, error)
 }

@@ -1,18 +1,5 @@
 package service
 
-import "context"
-
-// Shrinker is an optional interface of a Service. *Node implements it.
-type Shrinker interface {
-	// Shrink has a node's replica build its machine's files anew from a snapshot, which frees the room of deleted data.
-	// The machine runs meanwhile, and then restarts; a leader hands over just before. The state stays the same, so after any
-	// error the call may be repeated.
-	//
-	// The error is ErrUnsupported for a machine that is not durable. It is ErrConflict if the replica's state is in doubt,
-	// or if it leads and none of the other voters can take over.
-	Shrink(ctx context.Context, group, node string) (ShrinkReport, error)
-}
-
 // A ShrinkReport has the size of a machine's files.
 type ShrinkReport struct {
 	BytesBefore int64 `json:"bytes_before"`

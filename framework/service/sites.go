@@ -1,23 +1,6 @@
 package service
 
-import (
-	"context"
-	"time"
-)
-
-// Sites is for services whose cluster can span sites. framework.Node implements it.
-type Sites interface {
-	// SetStandby says which zones are the standby; none for no standby. It returns when the catalogue has that. The
-	// cluster then moves their votes to the other zones, and gives every group learners there. So naming the zones that
-	// vote now exchanges the two sides. It refuses if tied groups would keep votes there, unless keepTied is true. It also
-	// refuses a zone that is out, while one of its nodes does not answer.
-	SetStandby(ctx context.Context, zones []string, keepTied bool) error
-	// TakeOver recovers all groups on this node's side, and marks the other side as out. A repeat, on any node of this
-	// side, finishes the same take-over. Without acceptLoss it changes nothing, and reports what it would do.
-	TakeOver(ctx context.Context, acceptLoss bool) (TakeOverReport, error)
-	// SetLeaderZones says where the leaders of the groups without a LeaderPlace should be, the best zone first.
-	SetLeaderZones(ctx context.Context, zones []string) error
-}
+import "time"
 
 // TakeOverReport is the result of a take-over.
 type TakeOverReport struct {

@@ -1,7 +1,6 @@
 package service
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -135,12 +134,4 @@ type CheckedReplica struct {
 	Outcome StateOutcome  `json:"outcome"`
 	// Detail has the finding, or why the replica was not checked, if that is known.
 	Detail string `json:"detail,omitempty"`
-}
-
-// StateChecker is an optional interface of a Service. *Node implements it.
-type StateChecker interface {
-	// CheckStates has a group's replicas compare their states and check their files now, and waits for the verdict. That
-	// has the same effects as one of the checks that the group makes by itself. The error is ErrUnsupported if the
-	// machine cannot be checked.
-	CheckStates(ctx context.Context, group string) (StateReport, error)
 }

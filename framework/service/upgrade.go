@@ -1,17 +1,6 @@
 package service
 
-import (
-	"context"
-	"time"
-)
-
-// Upgrader is an optional interface of a Service. *Node implements it.
-type Upgrader interface {
-	// UpgradeWith is Service.Upgrade with options.
-	UpgradeWith(ctx context.Context, group, machine string, o UpgradeOptions) (UpgradeReport, error)
-	// ResolveDropping is Service.Resolve with UpgradeOptions.DropFields.
-	ResolveDropping(ctx context.Context, group string, r Resolution, fields []string) error
-}
+import "time"
 
 // UpgradeOptions are the options of a change of a group's machine.
 type UpgradeOptions struct {
@@ -81,14 +70,7 @@ type KeptStatus struct {
 	Err  string `json:"error,omitempty"`
 }
 
-// Reverter is an optional interface of a Service. *Node implements it.
-type Reverter interface {
-	// Revert returns a group to the machine and the state from before its last upgrade, which discards all commands
-	// since. Otherwise it is like a restore. It returns ErrConflict if no member has that state.
-	Revert(ctx context.Context, group string, o RevertOptions) (RevertReport, error)
-}
-
-// RevertOptions are the settings of Reverter.Revert.
+// RevertOptions are the settings of Service.Revert.
 type RevertOptions struct {
 	// From is the state machine to leave, as in GroupSpec. The error is ErrConflict if the group runs another.
 	From string

@@ -42,7 +42,7 @@ type gateway struct {
 func startGateway(t *testing.T, nodes int, queryTime time.Duration) *gateway {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	g := &gateway{model: servertest.New(nodes), port: l.Addr().String(), queryTime: queryTime}
+	g := &gateway{model: servertest.New(t, nodes), port: l.Addr().String(), queryTime: queryTime}
 	g.Service = g.model.Node(1)
 	for i := range nodes {
 		g.model.Node(i).SetClientAddr(blackHole(t, "127.0.0.1"))
@@ -60,6 +60,10 @@ func (g *gateway) Query(ctx context.Context, group string, q service.ReadQuery) 
 		notify.Sleep(ctx, g.queryTime)
 	}
 	return g.Service.Query(ctx, group, q)
+}
+
+func (g *gateway) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(int, service.Answer, error)) {
+	servertest.QueryEach(ctx, g, group, queries, done)
 }
 
 func (g *gateway) Propose(ctx context.Context, group string, c service.Command) (service.Receipt, error) {

@@ -17,7 +17,7 @@ import (
 	"github.com/diarchy/diarchy/server"
 )
 
-// A site is a real client port in front of a model of one node, so that a test decides what it says of its cluster.
+// A site is a real client port in front of one node, so that a test decides what it says of its cluster.
 type site struct {
 	service.Service
 	model *servertest.Cluster
@@ -33,7 +33,7 @@ type site struct {
 func startSite(t *testing.T, cluster byte) *site {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	s := &site{model: servertest.New(1), port: l.Addr().String(), cluster: cluster}
+	s := &site{model: servertest.New(t, 1), port: l.Addr().String(), cluster: cluster}
 	s.Service, s.relay = s.model.Node(0), startRelay(t, s.port)
 	srv, err := server.New(server.Config{Service: s})
 	check(t, err)

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	api "github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
 )
@@ -20,16 +24,57 @@ import (
 // a leader that asks its plugin. All reads that wait share both steps. For commands, a limitLog takes
 // the place of the first step.
 
-// limitNode is the service of a limit server.
+// limitNode is the service of a limit server. It executes commands and queries by itself, without a log or
+// sessions. A real node answers the other requests.
 type limitNode struct {
-	*servertest.Node
+	api.Service
+	addr             string
 	follower, plugin *step // nil without steps
 	log              *limitLog
+
+	mu      sync.Mutex
+	machine fsm.Machine
+	last    api.Token
+}
+
+// Nodes implements service.Service.
+func (n *limitNode) Nodes(context.Context) ([]api.NodeInfo, error) {
+	self := n.Self()
+	self.ClientAddr = n.addr
+	return []api.NodeInfo{self}, nil
+}
+
+// Propose implements service.Service.
+func (n *limitNode) Propose(ctx context.Context, _ string, c api.Command) (api.Receipt, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.last.Number++
+	now := time.Now().UnixNano()
+	var results [1]fsm.Result
+	err := n.machine.Apply(ctx, fsm.Batch{Entries: []fsm.Entry{{Index: n.last.Number, Time: now, Data: c.Data}}, Time: now}, results[:])
+	return api.Receipt{Token: n.last, Value: bytes.Clone(results[0].Value), Err: results[0].Err}, err
+}
+
+// Query implements service.Service.
+func (n *limitNode) Query(ctx context.Context, _ string, q api.ReadQuery) (api.Answer, error) {
+	n.mu.Lock()
+	last := n.last
+	n.mu.Unlock()
+	now := time.Now()
+	value, err := n.machine.Query(ctx, fsm.Query{Data: q.Data, Index: last.Number, Time: now.UnixNano()})
+	return api.Answer{Value: value, Token: last, Time: now}, err
 }
 
 // ProposeAsync implements service.Service.
 func (n *limitNode) ProposeAsync(ctx context.Context, group string, cs []api.Command, done func(int, api.Receipt, error)) {
-	answer := func() { n.Node.ProposeAsync(ctx, group, cs, done) }
+	answer := func() {
+		go func() {
+			for i := range cs {
+				rec, err := n.Propose(ctx, group, cs[i])
+				done(i, rec, err)
+			}
+		}()
+	}
 	if n.log == nil {
 		answer()
 		return
@@ -37,7 +82,7 @@ func (n *limitNode) ProposeAsync(ctx context.Context, group string, cs []api.Com
 	n.log.do(len(cs), func() { n.plugin.do(len(cs), answer) })
 }
 
-// QueryAsync implements service.AsyncReader.
+// QueryAsync implements service.Service.
 func (n *limitNode) QueryAsync(ctx context.Context, group string, qs []api.ReadQuery, done func(int, api.Answer, error)) {
 	answer := func() {
 		for i := range qs {
@@ -124,9 +169,15 @@ func (s *step) run() {
 // serveLimit runs a limit server until its process is killed. The first address is its own. For the
 // steps, there are the addresses of two echo servers, and then those of two followers with a disk.
 func serveLimit(addrs []string, dir string) error {
-	n := &limitNode{Node: servertest.New(1).Node(0)}
+	m, err := servertest.Start()
+	if err != nil {
+		return err
+	}
+	n := &limitNode{Service: m.Node, addr: addrs[0], machine: kv.New(), last: api.Token{History: m.Node.Cluster()}}
+	if _, err := n.machine.Open(context.Background()); err != nil {
+		return err
+	}
 	if len(addrs) > 1 {
-		var err error
 		if n.follower, err = newStep(addrs[1]); err != nil {
 			return err
 		}
@@ -137,7 +188,6 @@ func serveLimit(addrs []string, dir string) error {
 			return err
 		}
 	}
-	n.SetClientAddr(addrs[0])
 	s, err := server.New(server.Config{Service: n})
 	if err != nil {
 		return err

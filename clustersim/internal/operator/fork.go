@@ -250,7 +250,7 @@ type latestPlayer struct {
 	state  *ledger.Entry
 }
 
-// Play implements service.Player.
+// Play implements backup.PlayingCluster.
 func (p *latestPlayer) Play(ctx context.Context, group string, export io.Reader, until service.Until, _ io.Writer) error {
 	var file bytes.Buffer
 	if err := p.Node.Play(ctx, group, export, until, &file); err != nil {

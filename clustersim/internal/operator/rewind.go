@@ -94,7 +94,7 @@ func (w *rewind) CreateGroup(ctx context.Context, spec service.GroupSpec) (servi
 	return w.clusterBackup.CreateGroup(ctx, spec)
 }
 
-// Play implements service.Player.
+// Play implements backup.PlayingCluster.
 func (w *rewind) Play(ctx context.Context, group string, export io.Reader, until service.Until, to io.Writer) error {
 	var file bytes.Buffer
 	if err := w.Node.Play(ctx, group, export, until, io.MultiWriter(to, &file)); err != nil {

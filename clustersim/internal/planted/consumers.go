@@ -66,12 +66,12 @@ func emitting(name string, oneIn int, instead func(data string) []string) world.
 
 func fetching(fault string) world.Kind {
 	return world.Kind{Kind: plan.Kind{Name: fault}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
-		w.SpoilConsumers = func(node service.Consumers) service.Consumers { return faultyConsumers{node, fault} }
+		w.SpoilConsumers = func(node service.Service) service.Service { return faultyConsumers{node, fault} }
 	}}
 }
 
 type faultyConsumers struct {
-	service.Consumers
+	service.Service
 	fault string
 }
 
@@ -79,7 +79,7 @@ func (c faultyConsumers) FetchEvents(ctx context.Context, group string, f servic
 	if c.fault == PositionIsIgnored {
 		f.After = service.EventID{}
 	}
-	d, err := c.Consumers.FetchEvents(ctx, group, f)
+	d, err := c.Service.FetchEvents(ctx, group, f)
 	switch isRewound := errors.Is(err, engine.ErrConsumerRewound); {
 	case c.fault == ConsumersVanish:
 		err = engine.ErrNoSuchConsumer
@@ -90,7 +90,7 @@ func (c faultyConsumers) FetchEvents(ctx context.Context, group string, f servic
 	case c.fault == RewindIsHidden && isRewound:
 		err = c.hideRewind(ctx, group, &f)
 		if err == nil {
-			d, err = c.Consumers.FetchEvents(ctx, group, f)
+			d, err = c.Service.FetchEvents(ctx, group, f)
 		}
 	}
 	return d, err
@@ -104,14 +104,14 @@ func (c faultyConsumers) hideRewind(ctx context.Context, group string, f *servic
 			f.After = s.Survived
 		}
 	}
-	return errors.Join(err, c.Consumers.ChangeConsumer(ctx, group, service.ConsumerChange{Op: service.ConsumerResume, Consumer: f.Consumer}))
+	return errors.Join(err, c.Service.ChangeConsumer(ctx, group, service.ConsumerChange{Op: service.ConsumerResume, Consumer: f.Consumer}))
 }
 
 func (c faultyConsumers) ChangeConsumer(ctx context.Context, group string, change service.ConsumerChange) error {
 	if c.fault == PositionIsIgnored && change.Op == service.ConsumerAck {
 		return nil
 	}
-	if err := c.Consumers.ChangeConsumer(ctx, group, change); !errors.Is(err, engine.ErrConsumerRewound) {
+	if err := c.Service.ChangeConsumer(ctx, group, change); !errors.Is(err, engine.ErrConsumerRewound) {
 		return err
 	}
 	return nil // only a fetch tells of a rewind

@@ -48,7 +48,7 @@ func NewCrew(w *world.World) *Crew {
 var errNoAnswer = errors.New("the node does not answer")
 
 // call makes one call at any running node.
-func (c *Crew) call(ctx context.Context, r *rand.Rand, do func(context.Context, service.Consumers) error) error {
+func (c *Crew) call(ctx context.Context, r *rand.Rand, do func(context.Context, service.Service) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	for _, i := range r.Perm(len(c.w.Computers)) {
@@ -56,7 +56,7 @@ func (c *Crew) call(ctx context.Context, r *rand.Rand, do func(context.Context, 
 		if p == nil {
 			continue
 		}
-		var to service.Consumers = node
+		var to service.Service = node
 		if c.w.SpoilConsumers != nil {
 			to = c.w.SpoilConsumers(to)
 		}
@@ -70,7 +70,7 @@ func (c *Crew) call(ctx context.Context, r *rand.Rand, do func(context.Context, 
 
 func (c *Crew) change(ctx context.Context, r *rand.Rand, s *sink, change service.ConsumerChange) error {
 	change.Consumer = s.name
-	return c.call(ctx, r, func(ctx context.Context, node service.Consumers) error {
+	return c.call(ctx, r, func(ctx context.Context, node service.Service) error {
 		return node.ChangeConsumer(ctx, s.group, change)
 	})
 }
@@ -83,7 +83,7 @@ func (c *Crew) order(ctx context.Context, r *rand.Rand, s *sink, verb string, ch
 }
 
 func (c *Crew) status(ctx context.Context, r *rand.Rand, s *sink) (status service.ConsumerStatus, err error) {
-	err = c.call(ctx, r, func(ctx context.Context, node service.Consumers) error {
+	err = c.call(ctx, r, func(ctx context.Context, node service.Service) error {
 		list, err := node.ListConsumers(ctx, s.group)
 		if i := slices.IndexFunc(list, func(c service.ConsumerStatus) bool { return c.Name == s.name }); i >= 0 {
 			status = list[i]

@@ -69,7 +69,7 @@ func (k *worker) fetchAnywhere(ctx context.Context) {
 		position := k.position()
 		f.After, f.LeaseOnly = position, f.Turn == 0
 		var d service.Delivery
-		err := k.crew.call(ctx, k.r, func(ctx context.Context, node service.Consumers) (err error) {
+		err := k.crew.call(ctx, k.r, func(ctx context.Context, node service.Service) (err error) {
 			d, err = node.FetchEvents(ctx, k.group, f)
 			return err
 		})

@@ -11,7 +11,7 @@ import (
 
 // This file has both ends of the encoding of events and calls.
 
-// NextEvents is service.EventSource on the peer's replica.
+// NextEvents is service.Service.NextEvents on the peer's replica.
 func (p *Peer) NextEvents(ctx context.Context, group engine.UUID, q service.EventQuery) (page service.EventPage, err error) {
 	r, err := p.Events(ctx, &peerpb.EventsRequest{Group: group[:], Topic: []byte(q.Topic), Prefix: q.Prefix, After: q.After.String(), First: q.First})
 	if err != nil {

@@ -28,7 +28,7 @@ type Config struct {
 	Builds    *builds.Registry
 
 	// Limits raises the limits of a group to those of a backup.
-	Limits service.LimitSetter
+	Limits service.Service
 	Log    *slog.Logger
 }
 

@@ -12,7 +12,7 @@ import (
 func TestLatestDoesNotNeedTheFormerMachine_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
-		_, err := r.node().UpgradeWith(r.ctx, "g", "plugin:list@2", service.UpgradeOptions{})
+		_, err := r.node().Upgrade(r.ctx, "g", "plugin:list@2", service.UpgradeOptions{})
 		r.must(err)
 		r.rest()
 		r.propose("b")

@@ -360,6 +360,6 @@ func (r *rig) deploy(version string) {
 	bundle, machine := deployer.Bundle("list", version, "program "+version)
 	_, err := r.node().PutProgram(r.ctx, "g", "", bytes.NewReader(bundle))
 	r.must(err)
-	_, err = r.node().UpgradeWith(r.ctx, "g", machine, service.UpgradeOptions{})
+	_, err = r.node().Upgrade(r.ctx, "g", machine, service.UpgradeOptions{})
 	r.must(err)
 }

@@ -55,12 +55,12 @@ type Cluster interface {
 	CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error)
 	DestroyGroup(ctx context.Context, group, confirm string) error
 	Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error)
-	Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error)
+	Upgrade(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error)
 	PutProgram(ctx context.Context, group, by string, bundle io.Reader) (service.ProgramReport, error)
 	GetProgram(ctx context.Context, group, machine string, w io.Writer) error
-	service.Restorer
-	service.Quotas
-	service.LimitSetter
+	Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error)
+	SetQuota(ctx context.Context, group string, bytes int64) error
+	SetLimits(ctx context.Context, group string, change service.Limits) error
 }
 
 // Contents is the first file of a backup.

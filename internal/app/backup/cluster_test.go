@@ -175,7 +175,7 @@ func (c *cluster) Restore(_ context.Context, name string, r io.Reader, o service
 // oldMachine is older than the version that wrote any backup.
 const oldMachine = "plugin:old"
 
-func (c *cluster) Upgrade(_ context.Context, name, machine string) (service.UpgradeReport, error) {
+func (c *cluster) Upgrade(_ context.Context, name, machine string, _ service.UpgradeOptions) (service.UpgradeReport, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if machine != "builtin:kv" && c.programs[machine] == nil {

@@ -309,7 +309,7 @@ func (r *restorer) upgrade(ctx context.Context, to service.GroupSpec) error {
 		if err := r.deploy(ctx, to.Name, to); err != nil {
 			return err
 		}
-		_, err := r.Upgrade(ctx, to.Name, to.Machine)
+		_, err := r.Upgrade(ctx, to.Name, to.Machine, service.UpgradeOptions{})
 		return err
 	})
 }

@@ -24,7 +24,7 @@ import (
 // A PlayingCluster is a Cluster whose nodes play exports. A framework.Node implements it.
 type PlayingCluster interface {
 	Cluster
-	service.Player
+	Play(ctx context.Context, group string, export io.Reader, until service.Until, backup io.Writer) error
 }
 
 // RestoreUntil is Restore for a moment of the continuous backup. Each group gets its own last command up to then.
@@ -48,7 +48,7 @@ func VerifyUntil(ctx context.Context, c PlayingCluster, m Moment, o RestoreOptio
 type rewinder struct {
 	*restorer
 	past   *past
-	player service.Player
+	player PlayingCluster
 	file   *os.File // the backup of one group
 }
 

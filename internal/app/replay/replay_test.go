@@ -212,7 +212,7 @@ func TestTheMachineGetsWhatProductionGot(t *testing.T) {
 		r.must(r.group.SetQuota(r.ctx, 1<<20))
 		r.propose("remind")
 		r.rest()
-		r.must(r.node.CloseSessionAs(r.ctx, "g", alice, 0))
+		r.must(r.node.CloseSession(r.ctx, "g", alice, 0))
 		if _, err := r.node.Propose(r.ctx, "g", service.Command{Data: []byte("late"), Session: service.Session{ID: alice, Seq: 2}}); !errors.Is(err, engine.ErrSessionExpired) {
 			t.Fatal(err)
 		}

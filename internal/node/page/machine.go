@@ -83,8 +83,7 @@ type inspection struct {
 
 // inspect adds the machine to the view of a group.
 func (p *Page) inspect(ctx context.Context, v *view, q query, last *inspection) {
-	source, ok := p.cfg.Source.(service.Inspector)
-	if !ok || q.group == "" || q.group == service.SystemGroup || len(v.Groups) == 0 {
+	if q.group == "" || q.group == service.SystemGroup || len(v.Groups) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectWithin)
@@ -94,7 +93,7 @@ func (p *Page) inspect(ctx context.Context, v *view, q query, last *inspection) 
 	var both sync.WaitGroup
 	both.Go(func() {
 		var a service.Activity
-		if a, noActivity = source.Activity(ctx, q.group, service.ActivityQuery{Output: q.output}); noActivity == nil {
+		if a, noActivity = p.cfg.Source.Activity(ctx, q.group, service.ActivityQuery{Output: q.output}); noActivity == nil {
 			if q.hidesHistory {
 				a = a.WithoutHistory()
 			}
@@ -103,7 +102,7 @@ func (p *Page) inspect(ctx context.Context, v *view, q query, last *inspection) 
 	})
 	if !m.Keys {
 		var s service.State
-		if s, noState = source.State(ctx, q.group, service.StateQuery{Path: q.path, From: q.from, Limit: membersShown, Unasked: true}); noState == nil {
+		if s, noState = p.cfg.Source.State(ctx, q.group, service.StateQuery{Path: q.path, From: q.from, Limit: membersShown, Unasked: true}); noState == nil {
 			last.state, last.captured = s, v.now.Add(-s.Age)
 		} else if engine.AsError(noState).Code == engine.CodeInvalid {
 			last.state = service.State{}

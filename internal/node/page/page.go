@@ -27,14 +27,15 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// Source is where the page gets its data: a part of service.Service. If it also has the method
-// ClusterHealth of service.Health, the page asks only for the status of the groups that it shows
-// with charts. Otherwise it has to ask for that of every group. If it is a service.Inspector, the page of a
-// group shows its machine to all who may see the page.
+// Source is where the page gets its data: a part of service.Service. The page asks for the status of only those
+// groups that it shows with charts. The page of a group shows its machine to all who may see the page.
 type Source interface {
 	Groups(ctx context.Context) ([]service.GroupInfo, error)
 	GroupStatus(ctx context.Context, group string) (service.GroupStatus, error)
 	Nodes(ctx context.Context) ([]service.NodeInfo, error)
+	ClusterHealth(ctx context.Context) (service.ClusterHealth, error)
+	State(ctx context.Context, group string, q service.StateQuery) (service.State, error)
+	Activity(ctx context.Context, group string, q service.ActivityQuery) (service.Activity, error)
 }
 
 // Config configures a page. Only Source is required.

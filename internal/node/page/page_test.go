@@ -59,6 +59,35 @@ func (p *planted) Nodes(context.Context) ([]service.NodeInfo, error) {
 	return p.nodes, nil
 }
 
+func (p *planted) ClusterHealth(ctx context.Context) (h service.ClusterHealth, _ error) {
+	groups, err := p.Groups(ctx)
+	for _, g := range groups {
+		s, _ := p.GroupStatus(ctx, g.Name)
+		summary := service.GroupSummary{ID: g.ID, Name: g.Name, Engine: g.Engine, Machine: g.Machine, Durability: g.Durability, Health: s.Health}
+		for _, r := range s.Replicas {
+			summary.Number = max(summary.Number, r.Number)
+			if r.Node == s.Leader {
+				summary.Leader = r.Name
+			}
+		}
+		h.Groups = append(h.Groups, summary)
+		for _, problem := range s.Health.Problems {
+			problem.Groups = []string{g.Name}
+			h.Problems = append(h.Problems, problem)
+		}
+	}
+	h.Well = len(h.Problems) == 0
+	return h, err
+}
+
+func (*planted) State(context.Context, string, service.StateQuery) (service.State, error) {
+	return service.State{}, engine.ErrUnsupported
+}
+
+func (*planted) Activity(context.Context, string, service.ActivityQuery) (service.Activity, error) {
+	return service.Activity{}, nil
+}
+
 func (p *planted) rounds() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,7 +152,7 @@ func TestPageContent(t *testing.T) {
 		"no leader": {
 			func(p *planted) {
 				p.groups[0].Leader = ""
-				p.groups[0].Problems = []string{"the group has no leader: it takes no commands now"}
+				p.groups[0].Health.Problems = []service.Problem{{Text: "the group has no leader: it takes no commands now"}}
 			},
 			[]string{"1 problem", "orders : the group has no leader: it takes no commands now", "No leader"}, []string{"All is well", "Led by"},
 		},
@@ -139,7 +168,7 @@ func TestPageContent(t *testing.T) {
 				p.groups[0].Replicas[2] = service.ReplicaStatus{Node: "c", Name: "n-c", Lag: -1}
 				p.nodes[2].Status, p.nodes[2].Unseen, p.nodes[0].Unseen = "failed", nil, []engine.NodeID{"c"}
 			},
-			[]string{"node n-c does not answer gossip (status: failed)", "unreachable", "n-b, not n-c"}, nil,
+			[]string{"unreachable", "n-b, not n-c"}, nil,
 		},
 		"the conditions and commands are those of the source": {
 			func(p *planted) {
@@ -189,7 +218,7 @@ func TestPageContent(t *testing.T) {
 
 func TestProblemCannotTurnItsAdviceAround(t *testing.T) {
 	src := cluster("orders", "vsr")
-	src.groups[0].Problems = []string{"it threw \u202e\x1b; mend it"}
+	src.groups[0].Health.Problems = []service.Problem{{Text: "it threw \u202e\x1b; mend it"}}
 	if html := whole(t, Config{Source: src}, "/"); !strings.Contains(html, `it threw \u202e\u001b; mend it`) {
 		t.Error(html)
 	}
@@ -200,7 +229,7 @@ func TestHostileNames(t *testing.T) {
 	evil := `"><script>alert(1)</script><img src=x onerror=alert(2)>`
 	src := cluster(evil, evil)
 	g := &src.groups[0]
-	g.Machine, g.Problems = evil, []string{evil}
+	g.Machine, g.Health.Problems = evil, []service.Problem{{Text: evil}}
 	for i := range g.Replicas {
 		g.Replicas[i].Name, g.Replicas[i].Machine.State = evil, evil
 		g.Replicas[i].Leaderships = []service.Leadership{{Term: 1, Leader: "a", Before: "b", At: time.Now(), Handed: true, Why: evil}}
@@ -261,7 +290,7 @@ func TestEvents(t *testing.T) {
 		}
 	}
 	src.mu.Lock()
-	src.groups[0].Problems = []string{"the moon is full"}
+	src.groups[0].Health.Problems = []service.Problem{{Text: "the moon is full"}}
 	src.mu.Unlock()
 	if later := read("the moon is full"); strings.Contains(later, `"id":"nodes"`) {
 		t.Error("an unchanged part was sent again")

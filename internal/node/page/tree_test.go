@@ -30,7 +30,6 @@ func TestLongPathsMakeASmallTree(t *testing.T) {
 
 type fadingSource struct {
 	Source
-	service.Inspector
 	err error
 }
 

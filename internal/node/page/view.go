@@ -109,7 +109,7 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 		}
 		v.Facts, v.Members = groupFacts(&h), v.memberView(groups[0])
 		v.Consumers = consumerViews(groups[0].status.Consumers())
-		problems = slices.Concat(problems, problemsOf(&groups[0].status), problemsOfNodes(&groups[0].status, k.health.Problems))
+		problems = slices.Concat(problems, groups[0].status.Health.Problems, problemsOfNodes(&groups[0].status, k.health.Problems))
 	default:
 		v.Absent = k.err == nil
 	}

@@ -109,9 +109,8 @@ func (p *Page) pollLoop(ctx context.Context, k *clusterState) {
 func (p *Page) pollHealth(ctx context.Context, k *clusterState) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	nodes, err := p.cfg.Source.Nodes(ctx)
-	k.updateNodes(nodes, err)
-	h, err := healthOf(ctx, p.cfg.Source, nodes)
+	k.updateNodes(p.cfg.Source.Nodes(ctx))
+	h, err := p.cfg.Source.ClusterHealth(ctx)
 	var missing []string
 	if err == nil && h.Well && !slices.ContainsFunc(h.Problems, isForming) && p.cfg.Missing != nil { // otherwise the problems explain why the node is not ready
 		missing = p.cfg.Missing()

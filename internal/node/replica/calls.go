@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
 )
 
-// AwaitCalls waits on this replica until some of the calls have ended (see service.Callers).
+// AwaitCalls waits on this replica until some of the calls have ended (see service.Service.AwaitCalls).
 func (g *Group) AwaitCalls(ctx context.Context, c service.Calls) ([]service.CallEnd, error) {
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: wait for 1 to %d at once", len(c.Numbers), service.CallsMax)
@@ -63,7 +63,7 @@ func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.Cal
 	}
 }
 
-// GiveUp, called on the leader, ends one call (see service.Callers).
+// GiveUp, called on the leader, ends one call (see service.Service.GiveUp).
 func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, error) {
 	if len(c.Numbers) != 1 {
 		return service.CallEnd{}, engine.ErrInvalid.Because("%d calls: give up one at a time", len(c.Numbers))

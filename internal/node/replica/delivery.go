@@ -14,13 +14,13 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
 )
 
-// Consumers serves a group's durable consumers on its leader. See service.Consumers.
+// Consumers serves a group's durable consumers on its leader. See service.Service.
 type Consumers struct{ g *Group }
 
 // Consumers returns the group's consumers.
 func (g *Group) Consumers() Consumers { return Consumers{g} }
 
-// List implements service.Consumers.ListConsumers.
+// List implements service.Service.ListConsumers.
 func (cs Consumers) List(ctx context.Context) ([]service.ConsumerStatus, error) {
 	l, err := cs.catchUp(ctx)
 	if err != nil {
@@ -46,13 +46,13 @@ func (cs Consumers) status(l *leader) (list []service.ConsumerStatus) {
 	return list
 }
 
-// Change implements service.Consumers.ChangeConsumer.
+// Change implements service.Service.ChangeConsumer.
 func (cs Consumers) Change(ctx context.Context, c service.ConsumerChange) error {
 	_, err := cs.change(ctx, c)
 	return err
 }
 
-// Skip implements service.EventSkipper.
+// Skip implements service.Service.SkipEvents.
 func (cs Consumers) Skip(ctx context.Context, consumer string, through service.EventID) (dropped int, _ error) {
 	receipt, err := cs.change(ctx, service.ConsumerChange{Op: service.ConsumerSkip, Consumer: consumer, Event: through})
 	n, _ := binary.Uvarint(receipt.Value)
@@ -122,7 +122,7 @@ func (cs Consumers) catchUp(ctx context.Context) (*leader, error) {
 // unnamedProcess stands for all callers without a name.
 const unnamedProcess = "unnamed"
 
-// Fetch implements service.Consumers.FetchEvents.
+// Fetch implements service.Service.FetchEvents.
 func (cs Consumers) Fetch(ctx context.Context, request service.Fetch) (service.Delivery, error) {
 	if err := request.Validate(); err != nil {
 		return service.Delivery{}, err

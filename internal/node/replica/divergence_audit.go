@@ -144,7 +144,7 @@ func (dv *divergenceDetector) logReplay(found *service.Replay) {
 	}
 }
 
-// Accept, called on the leader, ends the problems that the replicas' replays have found (see service.Accepter). It
+// Accept, called on the leader, ends the problems that the replicas' replays have found (see service.Service.Accept). It
 // returns the members that it has quarantined, which the caller must rebuild: replicas replay from different
 // snapshots, so even those with the same new build may have different states.
 func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error) {

@@ -205,7 +205,7 @@ func (c *stateChecks) rebuild(ctx context.Context, g *Group, id engine.NodeID, w
 	log.Warn("the replica was not rebuilt", "err", err, "retry_in", c.rebuildPause)
 }
 
-// CheckStates, called on the leader, returns the verdict of a check that begins after the call (see service.StateChecker).
+// CheckStates, called on the leader, returns the verdict of a check that begins after the call (see service.Service.CheckStates).
 func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
 	if err := cmp.Or(g.MustLead(), g.barrier.awaitReadIndex(ctx), g.proposer.followLevel(ctx)); err != nil {
 		return service.StateReport{}, err

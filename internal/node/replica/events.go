@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
 )
 
-// NextEvents waits for events of this replica's machine (see service.EventSource).
+// NextEvents waits for events of this replica's machine (see service.Service.NextEvents).
 func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.EventPage, error) {
 	pass := g.a.passFor(life.Follower)
 	page, err := g.lookout.nextEvents(ctx, q)

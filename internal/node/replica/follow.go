@@ -22,7 +22,7 @@ func (c *GroupConfig) patience() time.Duration {
 }
 
 // WaitAfter waits until this replica has applied a command after the given state, or until ctx ends
-// (see service.Follower).
+// (see service.Service.WaitAfter).
 func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Token, error) {
 	now, err := g.lookout.enter(ctx, after)
 	switch {

@@ -18,17 +18,17 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// State returns a part of this replica's state (see service.Inspector).
+// State returns a part of this replica's state (see service.Service.State).
 func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State, error) {
 	return g.inspector.State(ctx, q)
 }
 
-// Select runs a statement on this replica's state machine (see service.Selector).
+// Select runs a statement on this replica's state machine (see service.Service.Select).
 func (g *Group) Select(ctx context.Context, q service.SelectQuery) (service.Selection, error) {
 	return g.inspector.Select(ctx, q)
 }
 
-// Activity returns what this replica's state machine has done lately (see service.Inspector).
+// Activity returns what this replica's state machine has done lately (see service.Service.Activity).
 func (g *Group) Activity(ctx context.Context, q service.ActivityQuery) service.Activity {
 	return g.inspector.Activity(ctx, q)
 }

@@ -21,7 +21,7 @@ import (
 // every committed entry, or a snapshot in its place, and the leases note those that may end a session. Once
 // the announcements have reached the read index, a keep-alive waits for the applier only up to the last of these.
 
-// KeepAlive, called on the leader, starts a session's timeout anew (see service.Callers).
+// KeepAlive, called on the leader, starts a session's timeout anew (see service.Service.KeepAlive).
 func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner service.Owner) error {
 	s := g.consensus.status()
 	if s.Role != engine.RoleLeader {

@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/statefile"
 )
 
-// PlayToBackup implements service.Player. The export waits in PlaybackConfig.Dir, because it is read twice.
+// PlayToBackup implements service.Service.Play. The export waits in PlaybackConfig.Dir, because it is read twice.
 func PlayToBackup(ctx context.Context, c PlaybackConfig, export io.Reader, until service.Until, backup io.Writer) error {
 	dir := dataDirOf(&GroupConfig{Dir: c.Dir})
 	store, err := staging.New(dir.FS, dir.Path("export"), c.TempBudget)

@@ -16,7 +16,7 @@ import (
 // machine, while its own runs on. Then it starts its machine again on the spare's directory. That machine finds files that
 // lack the newest commands, as after a power cut, and executes those from the log. DESIGN.md says why this is safe.
 
-// Shrink builds the machine's files anew (see service.Shrinker). It returns when the machine has caught up.
+// Shrink builds the machine's files anew (see service.Service.Shrink). It returns when the machine has caught up.
 func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error) {
 	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 const tailBurst = 256
 
 // TailFrom passes the applied commands to a function, beginning with the given one (see
-// service.Follower).
+// service.Service.TailFrom).
 func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {
 	ctx = Staying(ctx) // not every tail can go on at another replica
 	now, err := g.lookout.enter(ctx, from)

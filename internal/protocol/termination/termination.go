@@ -1,7 +1,7 @@
 // Package termination decides whether a server may be terminated, and its disk with it.
 //
 // It needs only the cluster's health. So a node's probe and the CLI share one rule. The package heeds
-// reservations, and service.TerminationReserver makes them.
+// reservations, and service.Service.ReserveTermination makes them.
 package termination
 
 import (

@@ -19,14 +19,14 @@ const (
 // files, with their present size. They may shrink but not grow, and no new ones may be added.
 var larger = map[string]int{
 	"clustersim/internal/operator.Operator": 170,
-	"framework.Node":                        122,
+	"framework.Node":                        121,
 	"internal/node/catalogue.State":         102,
 	"framework/internal/datadir.Dir":        68,
 	"internal/node/replica.Group":           138,
 	"internal/node/replica.applier":         131,
 	"internal/node/replica.shared":          65,
 	"raftengine.replica":                    83,
-	"server.Server":                         151,
+	"server.Server":                         150,
 	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
@@ -41,7 +41,7 @@ var larger = map[string]int{
 	"internal/node/health":         42,
 	"internal/node/replica":        108,
 	"raftengine":                   45,
-	"server":                       75,
+	"server":                       74,
 }
 
 // Short files do not keep a type or a package from taking on more and more jobs.

@@ -83,7 +83,7 @@ func TestNoTrialTouchesTheOnlyFSM(t *testing.T) {
 		if _, err := node.TryBackup(ctx, id, bytes.NewReader(backup.Bytes()), int64(backup.Len())); !strings.Contains(fmt.Sprint(err), "in use") {
 			t.Errorf("the trial of a backup: %v", err)
 		}
-		if _, err := node.UpgradeWith(ctx, "ported", "builtin:next", service.UpgradeOptions{}); !strings.Contains(fmt.Sprint(err), "in use") {
+		if _, err := node.Upgrade(ctx, "ported", "builtin:next", service.UpgradeOptions{}); !strings.Contains(fmt.Sprint(err), "in use") {
 			t.Errorf("an upgrade: %v", err)
 		}
 		if one.count.Load() != 2 || one.closes.Load() != 0 {

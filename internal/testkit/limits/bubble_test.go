@@ -68,14 +68,19 @@ func (talker) Query(_ context.Context, q fsm.Query) ([]byte, error) {
 	return make([]byte, n), err
 }
 
-// fakeKeys is the path of the keys of startPort's group.
-const fakeKeys = "/v1/groups/" + servertest.GroupName + "/kv"
+// portKeys is the path of the keys of startPort's group.
+const portKeys = "/v1/groups/" + servertest.GroupName + "/kv"
 
-// startPort starts a real client port in a bubble. The cluster behind it is a fake, which can hang. The
+// startPort starts a real client port in a bubble. The node behind it can be made to hang. The
 // network has no delay.
 func startPort(r *row, c server.Config) (*port, *servertest.Cluster) {
-	cluster, network := servertest.New(1), memnet.New(1)
-	c.Service, c.AdminToken = cluster.Node(0), adminToken
+	cluster := servertest.New(r.T, 1)
+	return startPortOf(r, c, cluster.Node(0)), cluster
+}
+
+func startPortOf(r *row, c server.Config, n *servertest.Node) *port {
+	network := memnet.New(1)
+	c.Service, c.AdminToken = n, adminToken
 	s, err := server.New(c)
 	r.works("make the server", err)
 	l, err := network.Listen("node:7960")
@@ -88,5 +93,5 @@ func startPort(r *row, c server.Config) (*port, *servertest.Cluster) {
 	})
 	return newPort(r.T, "node:7960", func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return network.Dialer("client")(ctx, addr)
-	}), cluster
+	})
 }

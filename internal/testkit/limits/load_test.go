@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -101,7 +102,7 @@ var loadCases = map[string]limitCase{
 			p, _ := startPort(r, server.Config{})
 			fillPlaces(r, p, r.n)
 			for range 1000 {
-				r.refused("past the limit", errorOf(p.connect().ask(head("GET", fakeKeys)+"\r\n")))
+				r.refused("past the limit", errorOf(p.connect().ask(head("GET", portKeys)+"\r\n")))
 			}
 		},
 		agent: func(r *row, a *agent) {
@@ -156,10 +157,29 @@ var loadCases = map[string]limitCase{
 	}},
 }
 
+// discarding answers commands without executing them, because the log in memory would keep hundreds of megabytes.
+type discarding struct{ service.Service }
+
+func (discarding) Propose(context.Context, string, service.Command) (service.Receipt, error) {
+	return service.Receipt{Token: service.Token{Number: 1}}, nil
+}
+
+func (d discarding) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(int, service.Receipt, error)) {
+	go func() {
+		for i, c := range cs {
+			rec, err := d.Propose(ctx, group, c)
+			done(i, rec, err)
+		}
+	}()
+}
+
 // messagesInFlight sends a message many times while the group hangs, and returns how many the node has
 // read. Then it checks that all are answered.
 func messagesInFlight(r *row, m *pb.StreamRequest, times int) int {
-	p, cluster := startPort(r, server.Config{BudgetBytes: 64 * len(zeros)})
+	cluster := servertest.New(r.T, 1)
+	n := cluster.Node(0)
+	n.Service = discarding{n.Service}
+	p := startPortOf(r, server.Config{BudgetBytes: 64 * len(zeros)}, n)
 	s, err := p.stream()
 	r.works("open the stream", err)
 	calls := len(m.Runs[0].Proposals)
@@ -200,7 +220,7 @@ func proposeAll(r *row, n *node, count int, data []byte) error {
 
 func fillPlaces(r *row, p *port, n int) {
 	for range n {
-		r.works("within the limit", errorOf(bodyOf(p.connect().ask(head("GET", fakeKeys)+"\r\n"))))
+		r.works("within the limit", errorOf(bodyOf(p.connect().ask(head("GET", portKeys)+"\r\n"))))
 	}
 }
 

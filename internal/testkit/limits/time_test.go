@@ -18,12 +18,12 @@ const whyTime = "only a bubble can wait exactly, and for minutes"
 var timeCases = map[string]limitCase{
 	"a request": {why: whyTime, bubble: func(r *row) {
 		p, cluster := startPort(r, server.Config{})
-		r.works("a put", errorOf(p.http("PUT", fakeKeys+"/k", nil)))
+		r.works("a put", errorOf(p.http("PUT", portKeys+"/k", nil)))
 		tryPauses(r, func(pause time.Duration) error {
 			release := sync.OnceFunc(cluster.Hang())
 			defer release()
 			answered := make(chan error, 1)
-			go func() { answered <- errorOf(p.http("PUT", fakeKeys+"/k", nil)) }()
+			go func() { answered <- errorOf(p.http("PUT", portKeys+"/k", nil)) }()
 			time.Sleep(pause)
 			release()
 			return <-answered
@@ -38,26 +38,26 @@ var timeCases = map[string]limitCase{
 				r.within(path+asked.String(), int(time.Since(began)), r.n-int(time.Second), r.n)
 			}
 		}
-		r.works("a put", errorOf(p.http("PUT", fakeKeys+"/k", nil)))
-		lasts("GET", fakeKeys+"/k?index=1&wait=")
+		r.works("a put", errorOf(p.http("PUT", portKeys+"/k", nil)))
+		lasts("GET", portKeys+"/k?index=1&wait=")
 		defer cluster.Hang()()
-		lasts("PUT", fakeKeys+"/k?timeout=")
+		lasts("PUT", portKeys+"/k?timeout=")
 	}},
 	"the arrival of the headers": {why: whyTime, bubble: func(r *row) {
 		p, _ := startPort(r, server.Config{})
-		tryPauses(r, func(pause time.Duration) error { return pauseIn(p.connect(), head("GET", fakeKeys), pause, "\r\n") })
+		tryPauses(r, func(pause time.Duration) error { return pauseIn(p.connect(), head("GET", portKeys), pause, "\r\n") })
 	}},
 	"a pause in a request's body": {why: whyTime, bubble: func(r *row) {
 		p, _ := startPort(r, server.Config{})
 		tryPauses(r, func(pause time.Duration) error {
-			return pauseIn(p.connect(), head("PUT", fakeKeys+"/k")+"Content-Length: 2\r\n\r\na", pause, "b")
+			return pauseIn(p.connect(), head("PUT", portKeys+"/k")+"Content-Length: 2\r\n\r\na", pause, "b")
 		})
 	}},
 	"a pause in reading an answer": {why: whyTime, bubble: func(r *row) {
 		p, _ := startPort(r, server.Config{})
-		r.works("a put", errorOf(p.http("PUT", fakeKeys+"/k", zeros[:megabyte])))
+		r.works("a put", errorOf(p.http("PUT", portKeys+"/k", zeros[:megabyte])))
 		tryPauses(r, func(pause time.Duration) error {
-			answer, err := p.connect().ask(head("GET", fakeKeys+"/k") + "\r\n")
+			answer, err := p.connect().ask(head("GET", portKeys+"/k") + "\r\n")
 			r.works("the headers", err)
 			time.Sleep(pause)
 			return errorOf(bodyOf(answer, nil))
@@ -66,7 +66,7 @@ var timeCases = map[string]limitCase{
 	"an idle HTTP connection": {why: whyTime, bubble: func(r *row) {
 		p, _ := startPort(r, server.Config{})
 		tryPauses(r, func(pause time.Duration) error {
-			c, request := p.connect(), head("GET", fakeKeys)+"\r\n"
+			c, request := p.connect(), head("GET", portKeys)+"\r\n"
 			r.works("the first request", errorOf(bodyOf(c.ask(request))))
 			return pauseIn(c, "", pause, request)
 		})

@@ -1,75 +1,107 @@
-// Package servertest simulates a cluster in memory behind service.Service, for tests of
-// servers and clients. It has one group, which runs the bundled key-value machine.
-// There are sessions and leaders but no consensus: all nodes share one log. Tests
-// inject faults with methods such as LoseAnswers.
+// Package servertest gives tests of servers and clients a real node whose failures they choose. The node keeps its
+// files in memory, and has a group that runs the bundled key-value machine.
 //
-// Do not use it to test engines: framework/enginetest does that. Read cluster.go first, then
-// service.go for the nodes.
+// A Cluster shows that one node under several names, so that a test decides who leads, without an election. For
+// replication and real failovers, use internal/testkit/noderig. Read cluster.go first, then node.go.
 package servertest
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"sync"
+	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/diarchy/diarchy/storage/memfs"
+	"github.com/diarchy/diarchy/vsrengine"
 )
 
-// GroupName is the name of the only group.
+// GroupName is the name of the group.
 const GroupName = "orders"
 
-// Cluster is the state that all nodes share.
+// Cluster has the real node, and the failures that all its Nodes share.
 type Cluster struct {
+	t     testing.TB
+	real  *framework.Node
+	nodes []*Node
+
 	mu       sync.Mutex
-	machine  fsm.Machine
-	history  engine.UUID
-	number   uint64
-	log      []service.TailEntry
-	oldest   uint64 // number of the first command that the log still has
-	grown    chan struct{}
-	sessions map[service.SessionID]*session
-	leader   int // index of the leader; -1 for none
-	executed map[string]int
-	nodes    []*Node
-
-	lose     int // number of further proposals whose answers get lost after execution
+	leader   int                                 // index of the leader; -1 for none
+	sessions map[service.SessionID]service.Owner // the open ones
+	lose     int                                 // number of further proposals whose answers get lost after execution
 	fail     []error
-	hang     chan struct{} // if not nil, all calls wait until this channel is closed
-	held     int           // number of calls that wait for the channel "hang"
-	watching int           // number of WaitIndex calls in progress
-	kind     string
+	hang     chan struct{}                // if not nil, all requests wait until this channel is closed
+	held     int                          // number of requests that wait for the channel "hang"
+	forgets  bool                         // see ForgetResults
+	oldest   uint64                       // see Compact
+	report   func(*service.MachineStatus) // see ReportMachine; may be nil
 }
 
-type session struct {
-	ackedBelow uint64
-	seen       map[uint64]service.Receipt
-	gone       bool // the session's results have been dropped
-}
-
-// New makes a cluster of n nodes. The first is the leader.
-func New(n int) *Cluster {
-	m, err := newMachine()
+// New makes a cluster of n nodes, which ends with the test. The first is the leader. It works in a synctest bubble too.
+func New(t testing.TB, n int) *Cluster {
+	t.Helper()
+	m, err := Start()
 	if err != nil {
-		panic(err) // the bundled machine always opens
+		t.Fatal(err)
 	}
-	c := &Cluster{
-		machine: m, history: engine.UUID{15: 7}, oldest: 1, grown: make(chan struct{}),
-		sessions: map[service.SessionID]*session{}, executed: map[string]int{}, kind: "kv",
-	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), eventually.Patience)
+		defer cancel()
+		if err := m.Close(ctx); err != nil {
+			t.Errorf("close the node: %v", err)
+		}
+	})
+	c := &Cluster{t: t, real: m.Node, sessions: map[service.SessionID]service.Owner{}}
 	for i := range n {
-		c.nodes = append(c.nodes, &Node{c: c, i: i, id: engine.NodeID(fmt.Sprintf("00000000-0000-0000-0000-%012d", i+1))})
+		c.nodes = append(c.nodes, &Node{Service: m.Node, c: c, i: i, id: engine.NodeID(fmt.Sprintf("00000000-0000-0000-0000-%012d", i))})
+	}
+	if n > 0 {
+		c.nodes[0].id = m.Info.ID
 	}
 	return c
 }
 
-func newMachine() (fsm.Machine, error) {
-	m := kv.New()
-	_, err := m.Open(context.Background())
-	return m, err
+// Start starts only the real node, for a program that is no test. It returns when the group serves.
+func Start() (*inprocess.Member, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), eventually.Patience)
+	defer cancel()
+	cluster := inprocess.New(inprocess.Config{Dir: "/data", Network: memnet.New(1)})
+	m, err := cluster.Start(ctx, framework.NodeConfig{
+		Name: "n1", Version: "test", FS: memfs.New(), Engines: map[string]engine.Driver{"raft": vsrengine.Driver()},
+		Machines: func(string, string) (fsm.Factory, error) {
+			return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
+		},
+		// A busy computer must not look like a failure.
+		LeaderWait: time.Hour, CallTimeout: time.Hour, StallAfter: time.Hour, MachineStallAfter: time.Hour,
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	err = cluster.Form(ctx)
+	if err == nil {
+		err = m.Node.AwaitRegistered(ctx)
+	}
+	if err == nil {
+		_, err = m.Node.Ensure(ctx, service.GroupSpec{Name: GroupName, Machine: "builtin:kv", Replicas: 1})
+	}
+	if err == nil {
+		_, err = m.Node.Query(ctx, GroupName, service.ReadQuery{Data: kv.GetQuery("k")})
+	}
+	if err != nil {
+		return nil, errors.Join(err, m.Close(ctx))
+	}
+	return m, nil
 }
 
 // Node returns the i-th node.
@@ -89,14 +121,35 @@ func (c *Cluster) LoseAnswers(n int) {
 	c.lose = n
 }
 
-// FailNext makes the next calls fail with these errors, in order, without any effect.
+// FailNext makes the next requests for the leader fail with these errors, in order, without any effect.
 func (c *Cluster) FailNext(errs ...error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fail = append(c.fail, errs...)
 }
 
-// Hang blocks all calls until the returned function is called.
+// ForgetResults makes each repeated command fail with result_gone.
+func (c *Cluster) ForgetResults() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forgets = true
+}
+
+// Compact makes a tail fail that begins before the given number.
+func (c *Cluster) Compact(oldest uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.oldest = oldest
+}
+
+// ReportMachine has a function change the machine's status before a node reports it.
+func (c *Cluster) ReportMachine(edit func(*service.MachineStatus)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.report = edit
+}
+
+// Hang blocks the requests for the leader until the returned function is called.
 func (c *Cluster) Hang() (release func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,49 +163,41 @@ func (c *Cluster) Hang() (release func()) {
 	}
 }
 
-// Waiting returns how many calls are blocked by Hang.
+// Waiting returns how many requests are blocked by Hang.
 func (c *Cluster) Waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.held
 }
 
-// Watching returns how many WaitIndex calls are in progress.
-func (c *Cluster) Watching() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.watching
-}
-
-// Executed returns how often this command was executed.
-func (c *Cluster) Executed(command []byte) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.executed[string(command)]
-}
-
-// Number returns the number of the last command.
+// Number returns the number of the last command, which includes all that were answered.
 func (c *Cluster) Number() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.number
-}
-
-// ExpireSessions evicts every session.
-func (c *Cluster) ExpireSessions() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	clear(c.sessions)
-}
-
-// ForgetResults drops the sessions' stored results. The sessions still know which
-// commands were executed.
-func (c *Cluster) ForgetResults() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, s := range c.sessions {
-		s.gone = true
+	a, err := c.real.Query(context.Background(), GroupName, service.ReadQuery{Data: kv.GetQuery("k")})
+	if err != nil {
+		c.t.Errorf("read the group's number: %v", err)
 	}
+	return a.Token.Number
+}
+
+// Executed returns how often the log has this command.
+func (c *Cluster) Executed(command []byte) (times int) {
+	last := c.Number()
+	if last == 0 {
+		return 0
+	}
+	err := c.real.TailFrom(context.Background(), GroupName, service.Token{Number: 1}, func(e service.TailEntry) error {
+		if bytes.Equal(e.Data, command) {
+			times++
+		}
+		if e.Number >= last {
+			return io.EOF
+		}
+		return nil
+	})
+	if !errors.Is(err, io.EOF) {
+		c.t.Errorf("read the log: %v", err)
+	}
+	return times
 }
 
 // Sessions returns the number of open sessions.
@@ -162,30 +207,26 @@ func (c *Cluster) Sessions() int {
 	return len(c.sessions)
 }
 
-// Compact drops the log entries with lower numbers than the given one.
-func (c *Cluster) Compact(from uint64) {
+// ExpireSessions ends every session.
+func (c *Cluster) ExpireSessions() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.log = c.log[from-c.oldest:]
-	c.oldest = from
-}
-
-// MachineName changes the machine name in the replicas' status.
-func (c *Cluster) MachineName(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.kind = name
+	sessions := c.sessions
+	c.sessions = map[service.SessionID]service.Owner{}
+	c.mu.Unlock()
+	for id, owner := range sessions {
+		if err := c.real.CloseSession(context.Background(), GroupName, id, owner); err != nil {
+			c.t.Errorf("end a session: %v", err)
+		}
+	}
 }
 
 // fault waits until Hang is released, then returns the next error of FailNext.
 func (c *Cluster) fault(ctx context.Context) error {
 	c.mu.Lock()
-	hang := c.hang
-	if hang != nil {
+	defer c.mu.Unlock()
+	if hang := c.hang; hang != nil {
 		c.held++
-	}
-	c.mu.Unlock()
-	if hang != nil {
+		c.mu.Unlock()
 		var err error
 		select {
 		case <-hang:
@@ -194,13 +235,10 @@ func (c *Cluster) fault(ctx context.Context) error {
 		}
 		c.mu.Lock()
 		c.held--
-		c.mu.Unlock()
 		if err != nil {
 			return err
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if len(c.fail) == 0 {
 		return nil
 	}
@@ -209,60 +247,27 @@ func (c *Cluster) fault(ctx context.Context) error {
 	return err
 }
 
-// execute runs a command, unless its session has already executed it.
-func (c *Cluster) execute(cmd service.Command) (service.Receipt, error) {
+// answer applies LoseAnswers and ForgetResults to the result of a proposal.
+func (c *Cluster) answer(rec service.Receipt, err error) (service.Receipt, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var s *session
-	if cmd.Session.ID != (service.SessionID{}) {
-		if s = c.sessions[cmd.Session.ID]; s == nil {
-			return service.Receipt{}, engine.ErrSessionExpired
-		}
-		if rec, ok := s.seen[cmd.Session.Seq]; ok {
-			if s.gone {
-				e := engine.ErrResultGone.Because("command %d was executed; its result is no longer kept", rec.Token.Number)
-				e.Index, e.Duplicate = rec.Token.Number, true
-				return service.Receipt{}, e
-			}
-			rec.Duplicate = true
-			return rec, nil
-		}
-		if cmd.Session.Seq < s.ackedBelow { // a late copy, from a connection that its client has given up
-			return service.Receipt{}, engine.ErrResultGone
-		}
-		s.ackedBelow = max(s.ackedBelow, cmd.Session.AckedBelow)
-		for seq := range s.seen {
-			if seq < s.ackedBelow {
-				delete(s.seen, seq)
-			}
-		}
-	}
-	rec, err := c.applyLocked(cmd.Data)
-	if err != nil {
-		return rec, err
-	}
-	if s != nil {
-		s.seen[cmd.Session.Seq] = rec
-	}
-	if c.lose > 0 {
+	switch {
+	case rec.Duplicate && c.forgets:
+		e := engine.ErrResultGone.Because("command %d was executed; its result is no longer kept", rec.Token.Number)
+		e.Index, e.Duplicate = rec.Token.Number, true
+		return service.Receipt{}, e
+	case err == nil && !rec.Duplicate && c.lose > 0:
 		c.lose--
 		return service.Receipt{}, engine.ErrMaybe
 	}
-	return rec, nil
+	return rec, err
 }
 
-func (c *Cluster) applyLocked(data []byte) (service.Receipt, error) {
-	c.number++
-	now := time.Now()
-	var results [1]fsm.Result
-	batch := fsm.Batch{Entries: []fsm.Entry{{Index: c.number, Time: now.UnixNano(), Data: data}}, Time: now.UnixNano()}
-	if err := c.machine.Apply(context.Background(), batch, results[:]); err != nil {
-		return service.Receipt{}, engine.ErrInternal.Because("%s", err)
+// editStatus applies ReportMachine.
+func (c *Cluster) editStatus(r *service.ReplicaStatus) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.report != nil {
+		c.report(&r.Machine)
 	}
-	c.executed[string(data)]++
-	c.log = append(c.log, service.TailEntry{Number: c.number, Time: now, Data: append([]byte(nil), data...)})
-	close(c.grown)
-	c.grown = make(chan struct{})
-	value := append([]byte(nil), results[0].Value...)
-	return service.Receipt{Token: service.Token{History: c.history, Number: c.number}, Value: value, Err: results[0].Err}, nil
 }

@@ -106,19 +106,19 @@ func (s *source) Nodes(ctx context.Context) ([]service.NodeInfo, error) {
 	return a.Nodes, err
 }
 
-// ClusterHealth is the method of service.Health.
+// ClusterHealth implements page.Source.
 func (s *source) ClusterHealth(ctx context.Context) (h service.ClusterHealth, err error) {
 	err = s.ask(ctx, "/v1/health", &h)
 	return h, err
 }
 
-// State implements service.Inspector.
+// State implements page.Source.
 func (s *source) State(ctx context.Context, group string, q service.StateQuery) (st service.State, err error) {
 	err = s.ask(ctx, fmt.Sprintf("/v1/groups/%s/state?path=%s&from=%d&limit=%d", url.PathEscape(group), url.QueryEscape(q.Path), q.From, q.Limit), &st)
 	return st, err
 }
 
-// Activity implements service.Inspector, for the queries of the page.
+// Activity implements page.Source, for the queries of the page.
 func (s *source) Activity(ctx context.Context, group string, q service.ActivityQuery) (a service.Activity, err error) {
 	err = s.ask(ctx, fmt.Sprintf("/v1/groups/%s/activity?output=%t", url.PathEscape(group), q.Output), &a)
 	return a, err

@@ -22,7 +22,7 @@ const (
 	callersWait      = 200 * time.Millisecond
 )
 
-// Activity returns what this replica's state machine has done lately (see service.Inspector).
+// Activity returns what this replica's state machine has done lately (see service.Service.Activity).
 func (in *Inspector) Activity(ctx context.Context, q service.ActivityQuery) service.Activity {
 	in.cfg.Recorder.Look()
 	var out service.Activity

@@ -28,7 +28,7 @@ var errJustReplaced = engine.ErrMachineDown.Because("this replica's machine has 
 // selectsMax is how many statements run at once. Those of State, which runs one at a time, do not count.
 const selectsMax = 2
 
-// Select runs a statement on this replica's state machine (see service.Selector).
+// Select runs a statement on this replica's state machine (see service.Service.Select).
 func (in *Inspector) Select(ctx context.Context, q service.SelectQuery) (service.Selection, error) {
 	switch q.Limit = cmp.Or(q.Limit, service.SelectLimit); {
 	case q.Limit < 0 || q.Limit > service.SelectLimitMax:

@@ -79,7 +79,7 @@ type partOrError struct {
 	err error
 }
 
-// State returns a part of this replica's state (see service.Inspector).
+// State returns a part of this replica's state (see service.Service.State).
 func (in *Inspector) State(ctx context.Context, q service.StateQuery) (service.State, error) {
 	if q.Limit = cmp.Or(q.Limit, service.StateLimit); q.From < 0 || q.Limit < 0 || q.Limit > service.StateLimitMax {
 		return service.State{}, engine.ErrInvalid.Because("expected a limit of at most %d, and no negative number", service.StateLimitMax)

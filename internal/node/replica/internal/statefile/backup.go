@@ -39,7 +39,7 @@ type BackupInfo struct {
 	Taken   time.Time       `json:"taken"`
 	Members []engine.Member `json:"members"`
 	service.SnapshotReport
-	// Played is set only by a service.Player.
+	// Played is set only by service.Service.Play.
 	Played *service.PlayReport `json:"played,omitempty"`
 	// Consumers is set only by replica.InspectBackup, from the payload. The state includes the effects of each one's
 	// events through Newest, and of no later one.
