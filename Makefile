@@ -146,7 +146,7 @@ test-long: ## the Go tests that are too slow for the gate
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
-test-released: ## the programs of all releases, and the nodes of the newest; make procedures and test-long have the nodes of each
+test-released: ## the plugins of all releases, and the programs and nodes of the previous one
 	@$(call run-named,Released[A-Za-z0-9]*_long,-p 4)
 	@$(call marked,releases,-long -short)
 

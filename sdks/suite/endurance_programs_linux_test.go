@@ -60,7 +60,7 @@ func buildPrograms(t *testing.T) (p executables) {
 	p.drivers = map[string][]string{"go": goCommand(), "python": pythonCommand(t), "typescript": typescriptCommand(t)}
 	p.current = provide(t, "current", program.Diarchy)
 	p.released = provide(t, "released", func(file string) error {
-		return exec.Command("cp", promises.Build(t, promises.Newest(t)[0], t.TempDir()), file).Run()
+		return exec.Command("cp", promises.BuildPrevious(t, t.TempDir()), file).Run()
 	})
 	switch *without {
 	case "", "keys":

@@ -184,7 +184,7 @@ func (f *fleet) newServer() *instance {
 	return &instance{name: fmt.Sprint("host-", f.launched), ip: fmt.Sprint(f.network, f.launched)}
 }
 
-// ownCertificate creates a server's certificate, and returns the flags for a release that cannot issue one.
+// ownCertificate creates a server's certificate, and returns the flags for a node that does not issue its own.
 func (f *fleet) ownCertificate(s *instance) []string {
 	f.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dns", "localhost", "--dir", "node")
 	return []string{

@@ -4,7 +4,6 @@ package suite
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -103,16 +102,4 @@ func evictedWithKey(t *testing.T, c *cluster) {
 	equal(t, mark.Unsafe+"the sum", succeeded(t, answer()).Number, 1)
 	d.fails(add.with("second"), "too_many_keys", "no")
 	equal(t, mark.Unsafe+"the sum without a key", d.do(add).Number, 2)
-}
-
-// A node of a release below feature level 8 would ignore the key.
-func keyOnReleasedNodes(t *testing.T, c *cluster) {
-	d, add := c.connect(t), request{Op: "add", Key: "never twice", Number: 1}.with("key")
-	version, err := c.witness.Version(eventually.Context(t))
-	check(t, err)
-	if slices.Contains(version.Features, pb.FeatureKeys) {
-		t.Skip("this release has idempotency keys")
-	}
-	d.fails(add, "unsupported", "no")
-	equal(t, mark.Unsafe+"the sum", c.value(t, add.Key), "")
 }

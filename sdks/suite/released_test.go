@@ -35,47 +35,24 @@ func keepNames(t *testing.T, list string, lister *exec.Cmd) {
 	promises.Keep(t, list, strings.Split(strings.TrimSpace(string(out)), "\n"))
 }
 
-func TestNewestReleasedClient_python(t *testing.T) { releasedClients(t, releasedPython, true, "vsr") }
-func TestNewestReleasedClient_typescript(t *testing.T) {
-	releasedClients(t, releasedTypeScript, true, "vsr")
+func TestReleasedClient_python(t *testing.T)     { releasedClient(t, releasedPython, "vsr") }
+func TestReleasedClient_typescript(t *testing.T) { releasedClient(t, releasedTypeScript, "vsr") }
+
+func TestReleasedClientOnRaft_long_python(t *testing.T) { releasedClient(t, releasedPython, "raft") }
+func TestReleasedClientOnRaft_long_typescript(t *testing.T) {
+	releasedClient(t, releasedTypeScript, "raft")
 }
 
-func TestAllReleasedClients_long_python(t *testing.T) {
-	releasedClients(t, releasedPython, false, "vsr", "raft")
-}
+func TestReleasedNodes_long_python(t *testing.T)     { releasedNodes(t, pythonCommand(t)) }
+func TestReleasedNodes_long_typescript(t *testing.T) { releasedNodes(t, typescriptCommand(t)) }
 
-func TestAllReleasedClients_long_typescript(t *testing.T) {
-	releasedClients(t, releasedTypeScript, false, "vsr", "raft")
-}
-
-func TestReleasedNodes_long_python(t *testing.T) {
-	releasedNodes(t, pythonCommand(t), promises.Newest(t))
-}
-
-func TestReleasedNodes_long_typescript(t *testing.T) {
-	releasedNodes(t, typescriptCommand(t), promises.Newest(t))
-}
-
-func TestEarlierReleasedNodes_long_python(t *testing.T) {
-	releasedNodes(t, pythonCommand(t), promises.Earlier(t))
-}
-
-func TestEarlierReleasedNodes_long_typescript(t *testing.T) {
-	releasedNodes(t, typescriptCommand(t), promises.Earlier(t))
-}
-
-// releasedNodes runs today's client against the nodes of releases.
-func releasedNodes(t *testing.T, command, releases []string) {
-	for _, release := range releases {
-		t.Run(release, func(t *testing.T) {
-			binary := promises.Build(t, release, t.TempDir())
-			for _, engine := range []string{"vsr", "raft"} {
-				c := subject{command: command, binary: binary, engine: engine, released: true}.start(t, 3, "", nil)
-				t.Run(engine+"/idempotency key", func(t *testing.T) { keyOnReleasedNodes(t, c) })
-				t.Run(engine+"/crowd loses answers", func(t *testing.T) { crowdLosesAnswers(t, c) })
-				t.Run(engine+"/crowd behind a proxy", func(t *testing.T) { crowdBehindProxy(t, c) })
-			}
-		})
+// releasedNodes runs today's client against the nodes of the previous release.
+func releasedNodes(t *testing.T, command []string) {
+	binary := promises.BuildPrevious(t, t.TempDir())
+	for _, engine := range []string{"vsr", "raft"} {
+		c := subject{command: command, binary: binary, engine: engine, released: true}.start(t, 3, "", nil)
+		t.Run(engine+"/crowd loses answers", func(t *testing.T) { crowdLosesAnswers(t, c) })
+		t.Run(engine+"/crowd behind a proxy", func(t *testing.T) { crowdBehindProxy(t, c) })
 	}
 }
 
@@ -92,22 +69,20 @@ func releasedTypeScript(t *testing.T, root string) []string {
 	return typescriptCommandIn(t, dir)
 }
 
-// releasedClients runs the cases that the clients of all releases pass. So what a client learns later needs
+// releasedClient runs the previous release's client against today's nodes. What a client learns later needs
 // a case of its own.
-func releasedClients(t *testing.T, driver func(t *testing.T, root string) []string, onlyNewest bool, engines ...string) {
+func releasedClient(t *testing.T, driver func(t *testing.T, root string) []string, engine string) {
 	t.Parallel()
 	cases := map[string]func(*testing.T, *cluster){
 		"keys": keys, "errors": refusals, "watch": watch, "events and calls": eventsAndCalls, "lock": lock, "lost lock": lostLock,
 	}
-	promises.WithPackages(t, onlyNewest, func(t *testing.T, root string) {
+	promises.WithPackages(t, true, func(t *testing.T, root string) {
 		command, binary := driver(t, root), filepath.Join(t.TempDir(), "diarchy")
 		check(t, program.Diarchy(binary))
-		for _, engine := range engines {
-			c := subject{command: command, binary: binary, engine: engine}.start(t, 3, "", nil)
-			for _, name := range slices.Sorted(maps.Keys(cases)) {
-				c.mend()
-				t.Run(engine+"/"+name, func(t *testing.T) { cases[name](t, c) })
-			}
+		c := subject{command: command, binary: binary, engine: engine}.start(t, 3, "", nil)
+		for _, name := range slices.Sorted(maps.Keys(cases)) {
+			c.mend()
+			t.Run(name, func(t *testing.T) { cases[name](t, c) })
 		}
 	})
 }

@@ -18,12 +18,13 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
-// The first rollout comes from a release with a certificate for each node, and drains each server by its hook. In the second,
-// to another version number of this source, servers vanish without notice. Clients are given the address of one of the first.
+// The first rollout comes from the previous release, with a certificate for each node, and drains each server by its hook. In
+// the second, to another version number of this source, servers vanish without notice. Clients are given the address of one
+// of the first.
 func TestEveryServerIsReplacedTwice_long_python_typescript(t *testing.T) {
 	languages := map[string][]string{"go": goCommand(), "python": pythonCommand(t), "typescript": typescriptCommand(t)}
 	dir := t.TempDir()
-	released, current, next := promises.Build(t, "c2e73090", dir), dir+"/current", dir+"/next"
+	released, current, next := promises.BuildPrevious(t, dir), dir+"/current", dir+"/next"
 	check(t, program.Diarchy(current))
 	const number = " -X github.com/diarchy/diarchy/internal/release.number=99.0.0"
 	if out, err := exec.Command("go", "run", program.Flags+number, "-exec", "cp", "../../cmd/diarchy", next).CombinedOutput(); err != nil {

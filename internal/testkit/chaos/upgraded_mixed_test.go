@@ -43,7 +43,7 @@ func (u *upgrade) retry(what string, f func(context.Context) error) {
 	eventually.NoError(u.t, what, func() error { return within(f) })
 }
 
-// beginMixed creates the group. The cluster must have quotas.
+// beginMixed creates the group.
 func (u *upgrade) beginMixed(engine string) {
 	u.t.Helper()
 	n := u.nodes[0]
@@ -65,9 +65,6 @@ func (u *upgrade) beginMixed(engine string) {
 // beginKeys changes the group's limits and uses an idempotency key. Both must outlast all later restarts.
 func (u *upgrade) beginKeys() {
 	u.t.Helper()
-	if u.mixed == nil {
-		return
-	}
 	u.retry("the mixed group has other limits", func(ctx context.Context) error {
 		_, err := u.nodes[0].rpc.SetLimits(ctx, &pb.SetLimitsRequest{Group: mixedGroup, Limits: &pb.Limits{ResultBytes: 2 << 20}})
 		return err
@@ -104,9 +101,6 @@ func (u *upgrade) count(n *node) (r *pb.ProposeResponse) {
 func (u *upgrade) checkMixed(n *node) {
 	u.t.Helper()
 	m := u.mixed
-	if m == nil {
-		return
-	}
 	if r := u.count(n); !r.GetDuplicate() || string(r.GetValue()) != string(m.last.GetValue()) {
 		u.t.Errorf(mark.Unsafe+"%s answers a retry with %v, and the command had got %v", n.name, r, m.last)
 	}

@@ -24,33 +24,21 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
-// releasedCommits are the commits from which users upgrade, by feature level.
-var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8", 4: "693cd2f5", 5: "6e846194", 6: "c2e73090", 7: "24d66d1d", 8: "f104e0dc", 9: "99d13bad"}
-
-// TestUpgraded_releases_procedure starts a cluster with each released program. It upgrades the nodes one after
+// TestUpgraded_releases_procedure starts a cluster with the previous release. It upgrades the nodes one after
 // the other, downgrades them, and upgrades them again. Then it does the same with a
 // simulated later release, which adds something to each format. Clients write and read all
-// the time. The raft group uses the plugin of the released commit, and the VSR group uses
-// today's plugin. From the level with quotas on, there is also a group of the built-in machine: see mixedGroup.
-// With -short it starts only from the newest release, and leaves out the later one.
+// the time. The raft group uses the plugin of the previous release, and the VSR group uses
+// today's plugin. There is also a group of the built-in machine: see mixedGroup.
+// With -short it leaves out the later release.
 func TestUpgraded_releases_procedure(t *testing.T) {
 	if !*long {
 		t.Skip("builds other releases, so it runs only with -long")
 	}
-	oldest, later := len(releasedCommits)-1, ""
+	dir, later := shortDir(t), ""
 	if !testing.Short() {
-		oldest, later = level.Min, buildLater(t, shortDir(t))
+		later = buildLater(t, shortDir(t))
 	}
-	for from := oldest; from < len(releasedCommits); from++ {
-		t.Run(releasedCommits[from], func(t *testing.T) { upgradeFrom(t, from, later) })
-	}
-}
-
-// upgradeFrom upgrades from the release with the given feature level, and then to the program
-// "later" unless that is "".
-func upgradeFrom(t *testing.T, from int, later string) {
-	dir := shortDir(t)
-	released := promises.Build(t, releasedCommits[from], dir)
+	released := promises.BuildPrevious(t, dir)
 	pluginsWorkWith(t, released, "../../../examples/python-counter/counter.py")
 	pluginsWorkWith(t, binary, filepath.Join(dir, "source/examples/python-counter/counter.py"))
 	onEngines(t, func(t *testing.T, engine string) {
@@ -61,13 +49,10 @@ func upgradeFrom(t *testing.T, from int, later string) {
 		c := startAgents(t, o)
 		u := upgrade{t: t, agents: c, load: startLoad(t, c.addresses()), programs: []string{released, binary}}
 		u.load.more(200)
-		if from >= level.Quotas {
-			u.beginMixed(engine)
-		}
+		u.beginMixed(engine)
+		from := u.levels()[0]
 
-		if from == len(releasedCommits)-1 {
-			u.replace(c.nodes[1], binary) // a new member joins leaders of the previous release
-		}
+		u.replace(c.nodes[1], binary) // a new member joins leaders of the previous release
 		u.restart(c.nodes[0], binary, true)
 		u.replace(c.nodes[1], binary)
 		u.restart(c.nodes[2], binary, true)
@@ -99,10 +84,10 @@ type upgrade struct {
 	t *testing.T
 	*agents
 	load *load
-	// programs are the diarchy programs of all releases. After each restart, each of
+	// programs are the diarchy programs of both releases. After each restart, each of
 	// these programs must be able to write as a client.
 	programs []string
-	mixed    *mixed // nil without mixedGroup
+	mixed    *mixed
 }
 
 // restart stops a node and starts the given program with the node's data. Then it makes the
@@ -170,11 +155,7 @@ func (u *upgrade) replace(n *node, program string) {
 	}
 	u.run(n, program, true)
 	u.awaitName(n)
-	groups := []string{service.SystemGroup, group}
-	if u.mixed != nil {
-		groups = append(groups, mixedGroup)
-	}
-	for _, g := range groups {
+	for _, g := range []string{service.SystemGroup, group, mixedGroup} {
 		eventually.NoError(u.t, n.name+" has its place in "+g, func() error {
 			return within(func(ctx context.Context) error {
 				_, err := u.nodes[0].rpc.Replace(ctx, &pb.ReplaceRequest{Group: g, OldNode: n.name, NewNode: n.name})

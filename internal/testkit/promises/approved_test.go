@@ -13,14 +13,6 @@ const unapproved = "github.com/hashicorp/raft v1.8.0"
 
 func TestModulesUseApprovedVersions(t *testing.T) { isApproved(t, Root(t)) }
 
-func TestEarlierCommitsGetApprovedVersions(t *testing.T) {
-	for _, release := range Releases(t) {
-		source := filepath.Join(t.TempDir(), release)
-		checkOut(t, release, source, "go.mod", "go.sum")
-		isApproved(t, source)
-	}
-}
-
 // isApproved checks all modules in a directory. go.sum also shows what other modules require.
 func isApproved(t *testing.T, root string) {
 	t.Helper()
@@ -37,7 +29,7 @@ func isApproved(t *testing.T, root string) {
 		seen++
 		text, err := os.ReadFile(path)
 		if strings.Contains(string(text), unapproved) {
-			t.Errorf("%s has %s, which is not approved: see testdata/approve.sh for the versions to use", path, unapproved)
+			t.Errorf("%s has %s, which is not approved: see docs/reference/dependencies.md", path, unapproved)
 		}
 		return err
 	})

@@ -37,38 +37,23 @@ func Earlier(t testing.TB) []string {
 	return all[:len(all)-1]
 }
 
-// Build builds the diarchy program of a released commit. With -trimpath the go command finds its packages in the
-// cache, although their directory is new each time. With 'go run' it finds the linked program there too.
-// testdata/approve.sh explains the build tag.
-func Build(t *testing.T, commit, dir string) string {
+// BuildPrevious builds the diarchy program of the previous release, from its source in the directory "source" below dir.
+// With -trimpath the go command finds its packages in the cache, although their directory is new each time. With
+// 'go run' it finds the linked program there too.
+func BuildPrevious(t *testing.T, dir string) string {
 	t.Helper()
-	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
-	checkOut(t, commit, source)
-	build := exec.Command("go", "run", "-trimpath", "-tags=hashicorpmetrics", "-ldflags=-s -w", "-exec", "cp", "./cmd/diarchy", program)
-	build.Dir = source
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
-	}
-	return program
-}
-
-// checkOut writes the given files of a released commit, or all, to a new directory. Its module then
-// requires approved versions only.
-func checkOut(t *testing.T, commit, to string, files ...string) {
-	t.Helper()
+	commit, source, program := Newest(t)[0], filepath.Join(dir, "source"), filepath.Join(dir, "released")
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
 		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
 	}
-	const script = `approve=$1 to=$2
-		shift 2
-		mkdir "$to"
-		git -C "$(git rev-parse --show-toplevel)" archive "$@" | tar -x -C "$to"
-		cd "$to"
-		sh "$approve"`
-	args := append([]string{"-ec", script, "sh", filepath.Join(dir(t), "approve.sh"), to, commit}, files...)
-	if out, err := exec.Command("sh", args...).CombinedOutput(); err != nil {
-		t.Fatalf("check out commit %s: %v\n%s", commit, err, out)
+	const script = `mkdir "$2"
+		git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"
+		cd "$2"
+		go run -trimpath -ldflags='-s -w' -exec cp ./cmd/diarchy "$3"`
+	if out, err := exec.Command("sh", "-ec", script, "sh", commit, source, program).CombinedOutput(); err != nil {
+		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
 	}
+	return program
 }
 
 // firstWithPackages is the first release with packages for Python and TypeScript.
@@ -125,7 +110,7 @@ func unpack(r io.Reader, h *tar.Header, path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600|h.FileInfo().Mode()&0o100)
 	if err != nil {
 		return err
 	}

@@ -1,19 +1,19 @@
 #!/bin/sh
-# Adds a release, a commit or a tag, to releases.txt, and makes four archives of it:
+# Adds a release, a commit or a tag, to releases.txt, and makes five archives of it:
 #   source-RELEASE.tar.zst   programs of its time, and the SDK of plugins
 #   sdks-RELEASE.tar.zst     its packages for Python and TypeScript, with programs that use them
 #   data-RELEASE.tar.zst     what its node, its continuous backup and its `snapshot save` store
 #   sql-RELEASE.tar.zst      the same of machines on SQLite, and a deployed program: see record-sql.sh
-# It needs ports 27460 to 27462 of the loopback address.
+#   cluster-RELEASE.tar.zst  three nodes that were killed under load: see record-cluster.sh
+# It builds the release, unless PROGRAM is its diarchy program. It needs ports 27460 to 27462 of the loopback address.
 set -eu
-release=${1:?usage: record.sh RELEASE}
+release=${1:?usage: record.sh RELEASE [PROGRAM]} program=${2:+$(realpath "$2")}
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 node=
 trap 'if [ "$node" ]; then kill "$node" || true; fi; git -C "$here" worktree remove --force "$work/source"; rm -rf "$work"' EXIT
 git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
-"$here/approve.sh"
 sdk='(fsm|internal/(base/flow/pipeline|machine/(exactjson|outcome|portion))|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
 programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|internal/app/scaffold/project(/machine)?)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
@@ -21,7 +21,7 @@ git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-fil
 git archive "$release^{tree}" examples/python-queue examples/typescript-queue sdks/python/src sdks/python/launcher.py sdks/python/tests/driver.py \
   sdks/typescript/src sdks/typescript/package.json sdks/typescript/tsconfig.json sdks/typescript/test/driver.ts |
   zstd -19 -qfo "$here/sdks-$release.tar.zst"
-CGO_ENABLED=0 go build -tags hashicorpmetrics -o "$work/diarchy" ./cmd/diarchy
+if [ "$program" ]; then cp "$program" "$work/diarchy"; else CGO_ENABLED=0 go build -o "$work/diarchy" ./cmd/diarchy; fi
 mkdir -p "$work/released/backups"
 cd "$work/released"
 
@@ -95,4 +95,5 @@ node=
 tar --sort=name --owner=0 --group=0 --numeric-owner -cf - . | zstd -19 -qfo "$here/data-$release.tar.zst"
 
 "$here/record-sql.sh" "$release" "$work/diarchy"
+"$here/record-cluster.sh" "$release" "$work/diarchy"
 grep -qxF "$release" "$here/releases.txt" || echo "$release" >> "$here/releases.txt"
