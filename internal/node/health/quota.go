@@ -31,7 +31,7 @@ func Uncounted(gs *service.GroupStatus) *service.ReplicaStatus {
 	return nil
 }
 
-// DescribeUsage returns a text such as "12.0 MiB of 1.0 GiB (1%)", or only the size if there is no quota.
+// DescribeUsage returns a text such as "12 MiB of 1.0 GiB (1%)", or only the size if there is no quota.
 // It returns "" if the machine does not count its size.
 func DescribeUsage(u service.Usage) string {
 	switch {
