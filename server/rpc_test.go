@@ -258,7 +258,7 @@ func TestSnapshotStreams(t *testing.T) {
 		_ = s.Send(&pb.RestoreSnapshotRequest{Chunk: b[len(b)/2:], Complete: complete})
 		return s.CloseAndReceive()
 	}
-	_, err = restore("orders", archive, false)
+	_, err = restore("orders", archive[:len(archive)/2], false)
 	if _, d := detail(t, err); d.Code != pb.CodeInvalid {
 		t.Errorf("an incomplete backup: %v", err)
 	}
