@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -38,19 +39,23 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 	return found
 }
 
-// outdatedProblems has one problem for each node that others refuse because its release is too old.
-func outdatedProblems(sv Survey) (found []service.Problem) {
+// outdatedProblems names one of the nodes that others refuse because their release is too old, and counts all.
+func outdatedProblems(sv Survey) []service.Problem {
 	var texts []string
 	for _, a := range sv {
 		if a.Reached {
 			texts = append(texts, a.Info.Outdated...)
 		}
 	}
-	slices.Sort(texts)
-	for _, text := range slices.Compact(texts) {
-		found = append(found, service.Problem{Name: "release-too-old", Severity: service.Warning, Text: text, Command: "diarchy explain release-too-old"})
+	if len(texts) == 0 {
+		return nil
 	}
-	return found
+	slices.Sort(texts)
+	text := texts[0]
+	if n := len(slices.Compact(texts)); n > 1 {
+		text += fmt.Sprintf(" (%d nodes are refused)", n)
+	}
+	return []service.Problem{{Name: "release-too-old", Severity: service.Warning, Text: text, Command: "diarchy explain release-too-old"}}
 }
 
 // secondClusterProblems returns a warning at most. A critical problem would stop rollouts and rebalancing, although this
