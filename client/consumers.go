@@ -70,13 +70,10 @@ func (g *Group) SkipEvents(ctx context.Context, consumer, through string) error 
 }
 
 // SkipAndCountEvents is like [Group.SkipEvents], and returns how many events it has dropped. That leaves out those of an
-// attempt whose response was lost. The count is -1 if a node runs a release that does not report it.
+// attempt whose response was lost.
 func (g *Group) SkipAndCountEvents(ctx context.Context, consumer, through string) (dropped int, _ error) {
 	res, err := unary(ctx, g.c, true, &pb.SkipEventsRequest{Group: g.name, Consumer: consumer, Through: through}, pb.DiarchyClient.SkipEvents)
-	if err != nil || res.Dropped == nil {
-		return -1, err
-	}
-	return int(*res.Dropped), nil
+	return int(res.GetDropped()), err
 }
 
 // ResumeConsumer lets a consumer continue after ErrConsumerRewound. Undo the effects of the events after that error's

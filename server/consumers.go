@@ -67,7 +67,7 @@ func (s *Server) changeConsumer(ctx context.Context, group string, c service.Con
 	return s.svc.ChangeConsumer(ctx, group, c)
 }
 
-// skipEvents takes the event in its text form. Its count may be service.DroppedUnknown.
+// skipEvents takes the event in its text form.
 func (s *Server) skipEvents(ctx context.Context, group, consumer, through string) (dropped int, _ error) {
 	id, err := service.ParseEventID(through)
 	if err != nil {
@@ -111,11 +111,7 @@ func (p *rpc) AckEvents(ctx context.Context, m *pb.AckEventsRequest) (*pb.Consum
 
 func (p *rpc) SkipEvents(ctx context.Context, m *pb.SkipEventsRequest) (*pb.ConsumerChanged, error) {
 	dropped, err := p.s.skipEvents(ctx, m.Group, m.Consumer, m.Through)
-	res := &pb.ConsumerChanged{}
-	if dropped != service.DroppedUnknown {
-		res.Dropped = new(int64(dropped))
-	}
-	return res, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
+	return &pb.ConsumerChanged{Dropped: new(int64(dropped))}, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }
 
 func (p *rpc) ReleaseConsumer(ctx context.Context, m *pb.ReleaseConsumerRequest) (*pb.ConsumerChanged, error) {

@@ -70,7 +70,7 @@ func (s *Server) onConsumer(op service.ConsumerOp) func(http.ResponseWriter, *re
 			return err
 		}
 		defer cancel()
-		dropped := service.DroppedUnknown
+		var dropped int
 		if op == service.ConsumerSkip {
 			dropped, err = s.skipEvents(ctx, r.group, r.consumer, event)
 		} else {
@@ -79,7 +79,7 @@ func (s *Server) onConsumer(op service.ConsumerOp) func(http.ResponseWriter, *re
 		if err != nil {
 			return err
 		}
-		if dropped != service.DroppedUnknown {
+		if op == service.ConsumerSkip {
 			w.Header().Set(headerDropped, strconv.Itoa(dropped))
 		}
 		w.WriteHeader(http.StatusNoContent)

@@ -11523,7 +11523,7 @@ func (x *ListConsumersResponse) GetConsumers() []*Consumer {
 
 type ConsumerChanged struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From SkipEvents: how many events it dropped. Unset if the leader's release does not report it.
+	// From SkipEvents: how many events it dropped.
 	Dropped       *int64 `protobuf:"varint,1,opt,name=dropped,proto3,oneof" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

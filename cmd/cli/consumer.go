@@ -158,11 +158,8 @@ func consumerSkipCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				value, count := map[string]any{"group": args[0], "consumer": args[1], "through": through}, ""
-				if dropped >= 0 {
-					value["dropped"], count = dropped, "dropped "+countOf(dropped, "event")+": "
-				}
-				return done(cmd, value, "%sconsumer %s no longer has the events through %s", count, args[1], through)
+				value := map[string]any{"group": args[0], "consumer": args[1], "through": through, "dropped": dropped}
+				return done(cmd, value, "dropped %s: consumer %s no longer has the events through %s", countOf(dropped, "event"), args[1], through)
 			})
 		},
 	}

@@ -41,7 +41,7 @@ type AccessRule struct {
 	Groups string `json:"groups"`
 	// Keys limits the rule to keys with this beginning, in groups that run the key-value
 	// machine. With MayCommand, MayQuery and MayConsume it has the allowed names instead, separated by commas.
-	// They have no field of their own, because an earlier release would drop it, and so widen the rule.
+	// They have no field of their own, because rules are stored in this form.
 	Keys string `json:"keys,omitempty"`
 }
 

@@ -31,8 +31,8 @@ type Archived struct {
 	// End is the last position in the store. No entry lies between it and Through.
 	End     engine.Position `json:"end"`
 	Through engine.Position `json:"through"`
-	// Number and Time are the group's at End. Line names the line of the continuous backup. Earlier releases set none
-	// of these, and write only an incarnation's first line.
+	// Number and Time are the group's at End. Line names the line of the continuous backup. Old data has none
+	// of these, and only an incarnation's first line.
 	Number uint64 `json:"number,omitempty"`
 	Time   int64  `json:"time,omitempty"`
 	Line   string `json:"line,omitempty"`
@@ -118,8 +118,7 @@ type PlayReport struct {
 	Differs uint64 `json:"differs,omitempty"`
 	// StateCompared says that the digests cover the machine's state, and not only its answers.
 	StateCompared bool `json:"state_compared,omitempty"`
-	// Builds are those that the player has run, in their order. Earlier releases do not say. The pointer keeps
-	// reports comparable.
+	// Builds are those that the player has run, in their order. The pointer keeps reports comparable.
 	Builds *[]MachineBuild `json:"builds,omitempty"`
 }
 

@@ -28,8 +28,7 @@ type Calls struct {
 	// History is that of the numbers. Zero stands for the present one.
 	History engine.UUID
 	Numbers []uint64
-	// NoWait lets AwaitCalls return at once, even if none of the calls has ended. A node of an earlier release
-	// that the request is passed on to waits all the same.
+	// NoWait lets AwaitCalls return at once, even if none of the calls has ended.
 	NoWait bool
 	// Client is as in EventQuery.
 	Client string

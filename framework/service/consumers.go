@@ -10,9 +10,6 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// DroppedUnknown stands for the count of a skip that nobody has counted.
-const DroppedUnknown = -1
-
 // Limits and defaults of consumers.
 const (
 	ConsumersMax    = 64

@@ -25,7 +25,7 @@ func (o OnCrash) Validate() error {
 	return nil
 }
 
-// Stored returns the value as the catalogue has it. There Halt is "", as in earlier releases.
+// Stored returns the value as the catalogue has it. There Halt is "", as in old data.
 func (o OnCrash) Stored() OnCrash {
 	if o == Halt {
 		return ""

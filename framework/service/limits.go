@@ -28,7 +28,7 @@ func (l Limits) With(change Limits) Limits {
 	return l
 }
 
-// WithAllDefaults fills the limits of keys and the backlog, which WithDefaults leaves zero because earlier releases do not know them.
+// WithAllDefaults fills the limits of keys and the backlog, which WithDefaults leaves zero because old logs must replay without them.
 func (l Limits) WithAllDefaults() Limits {
 	l.Keys, l.KeySeconds = l.KeysMax(), int(l.KeyRetention()/time.Second)
 	l.BacklogBytes = l.BacklogMax()

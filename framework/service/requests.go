@@ -142,7 +142,7 @@ type ReadQuery struct {
 	After     Token
 	NoForward bool
 	// AnswerBytes, if set, is the longest answer that the caller has room for. The replica drops a longer
-	// one at once, and the error is ErrTooLarge. Replicas of earlier releases ignore it.
+	// one at once, and the error is ErrTooLarge.
 	AnswerBytes int
 	// Client is as in Command.
 	Client uint64
@@ -163,7 +163,7 @@ type Answer struct {
 	// Age is how long ago the replica last heard from its leader (0 on the leader); -1 if
 	// the replica has never heard from a leader.
 	Age time.Duration
-	// Position is set for ReadQuery.PositionOnly: a replica that has applied it may answer the read. Earlier releases leave it 0.
+	// Position is set for ReadQuery.PositionOnly: a replica that has applied it may answer the read.
 	Position engine.Position
 }
 
@@ -189,7 +189,7 @@ type UpgradeReport struct {
 	// Untried are the members that could not try the machine before the upgrade. A
 	// member without the new machine stays down until it gets that machine.
 	Untried []engine.NodeID `json:"untried,omitempty"`
-	// Trial is nil if the group ran the new machine already, or its leader runs an earlier release.
+	// Trial is nil if the group ran the new machine already.
 	Trial *TrialReport `json:"trial,omitempty"`
 	// Kept is the leader's backup of the state from before the upgrade, as NODE:PATH; "" if it has none yet.
 	Kept string `json:"kept,omitempty"`

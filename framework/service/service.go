@@ -89,7 +89,7 @@ type Service interface {
 	// ErrNoSuchConsumer.
 	ChangeConsumer(ctx context.Context, group string, c ConsumerChange) error
 	// SkipEvents makes a ConsumerSkip, and returns how many events it has dropped. That leaves out those of an earlier
-	// attempt whose response was lost. It is DroppedUnknown if the group's leader runs a release that does not count.
+	// attempt whose response was lost.
 	SkipEvents(ctx context.Context, group, consumer string, through EventID) (dropped int, err error)
 	// FetchEvents makes the caller the consumer's active process if no other is, and returns the next events. It
 	// acknowledges nothing, and may be repeated. A batch that begins with the same event as the one before has half
@@ -287,7 +287,7 @@ type Service interface {
 	// ReleaseStatus describes how far the upgrade of the nodes is.
 	ReleaseStatus(ctx context.Context) (ReleaseStatus, error)
 	// FinishUpgrade raises the cluster's feature level. Afterwards no node can go back to
-	// the earlier release. The call is only needed if a node is configured with ManualUpgrade.
+	// the previous release. The call is only needed if a node is configured with ManualUpgrade.
 	FinishUpgrade(ctx context.Context) error
 
 	// # Sites

@@ -233,7 +233,7 @@ type MachineStatus struct {
 	TypedCalls bool `json:"typed_calls,omitempty"`
 	// LibraryBug names a known bug that can lose data, in the copy of Diarchy's library that the plugin was built with.
 	LibraryBug string `json:"library_bug,omitempty"`
-	// Build is that of the last machine that the replica has opened, even if none runs now. Earlier releases leave it out.
+	// Build is that of the last machine that the replica has opened, even if none runs now.
 	Build *Build `json:"build,omitempty"`
 	// Replay is set if the machine has changed or computes differently, until that is mended or accepted.
 	Replay *Replay `json:"replay,omitempty"`

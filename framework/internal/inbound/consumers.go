@@ -68,7 +68,6 @@ func (q ConsumerRequest) Forward(ctx context.Context, p *peer.Peer, group engine
 			Time: time.Unix(0, e.Time), Topic: string(e.Topic), Data: e.Data, Oversized: e.Oversized,
 		}
 	}
-	reply.Dropped = service.DroppedUnknown
 	err = json.Unmarshal(wire.List, q.inJSON(&reply))
 	return reply, err
 }

@@ -5763,7 +5763,7 @@ export const ListConsumersResponseSchema: GenMessage<ListConsumersResponse> = /*
  */
 export type ConsumerChanged = Message<"diarchy.v1.ConsumerChanged"> & {
   /**
-   * From SkipEvents: how many events it dropped. Unset if the leader's release does not report it.
+   * From SkipEvents: how many events it dropped.
    *
    * @generated from field: optional int64 dropped = 1;
    */
