@@ -24,7 +24,9 @@ func TestReleasedAPI(t *testing.T) {
 	packages := load(t)
 	all := exported(t, packages)
 	keep(t, "api", all, func(line string) string { return current(packages, line) })
-	record(t, "api", promised(all, samples(t)))
+	shown := promised(all, samples(t))
+	record(t, "api", shown)
+	checkUnshown(t, countUnshown(all, shown))
 }
 
 // exported returns the lines of all public packages' API.

@@ -42,18 +42,28 @@ func Earlier(t testing.TB) []string {
 // 'go run' it finds the linked program there too.
 func BuildPrevious(t *testing.T, dir string) string {
 	t.Helper()
-	commit, source, program := Newest(t)[0], filepath.Join(dir, "source"), filepath.Join(dir, "released")
+	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
+	checkOutPrevious(t, source)
+	build := exec.Command("go", "run", "-trimpath", "-ldflags=-s -w", "-exec", "cp", "./cmd/diarchy", program)
+	build.Dir = source
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the previous release: %v\n%s", err, out)
+	}
+	return program
+}
+
+// checkOutPrevious writes the files of the previous release to a new directory.
+func checkOutPrevious(t *testing.T, to string) {
+	t.Helper()
+	commit := Newest(t)[0]
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
 		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
 	}
 	const script = `mkdir "$2"
-		git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"
-		cd "$2"
-		go run -trimpath -ldflags='-s -w' -exec cp ./cmd/diarchy "$3"`
-	if out, err := exec.Command("sh", "-ec", script, "sh", commit, source, program).CombinedOutput(); err != nil {
-		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
+		git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"`
+	if out, err := exec.Command("sh", "-ec", script, "sh", commit, to).CombinedOutput(); err != nil {
+		t.Fatalf("check out commit %s: %v\n%s", commit, err, out)
 	}
-	return program
 }
 
 // firstWithPackages is the first release with packages for Python and TypeScript.

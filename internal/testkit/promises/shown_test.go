@@ -19,16 +19,21 @@ func isForUsers(file string) bool {
 	case ".md":
 		return file == "README.md" || strings.HasPrefix(file, "examples/") ||
 			strings.HasPrefix(file, "docs/") && !strings.HasPrefix(file, "docs/internals/")
-	case ".go", ".tmpl":
+	case ".go":
 		isExample := strings.HasPrefix(path.Base(file), "example_") && isPublic(path.Dir(file))
-		return isExample || strings.HasPrefix(file, "examples/") || strings.Contains(file, "/scaffold/project")
+		return isExample || isProgram(path.Dir(file))
 	}
 	return false
 }
 
 // isPublic reports whether other modules can import the package in a directory, and are meant to.
 func isPublic(dir string) bool {
-	return !strings.Contains("/"+dir+"/", "/internal/") && !strings.HasPrefix(dir, "examples/") && !strings.Contains(dir, "/scaffold/project")
+	return !strings.Contains("/"+dir+"/", "/internal/") && !isProgram(dir)
+}
+
+// isProgram reports whether a directory has an example, or the template of a generated project.
+func isProgram(dir string) bool {
+	return strings.HasPrefix(dir, "examples/") || strings.Contains(dir, "/scaffold/project")
 }
 
 // A sample is the code in one file for users. The manual's code is in fragments that no type checker accepts, so
@@ -166,4 +171,30 @@ func shownNames(names []string, samples []sample) (shown []string) {
 		}
 	}
 	return shown
+}
+
+func TestOnlyWhatIsShownIsPromised(t *testing.T) {
+	want := []string{
+		"client: field Config.Addresses []string",
+		"client: func New(client.Config) fsm.Machine",
+		"client: type Config struct",
+		"client: var ErrBusy error",
+		"framework: method (*Node) Backup()",
+		"framework: type Node struct",
+		"fsm: method (Machine) Unnamed(*framework.Node, framework/service.Service)",
+		"fsm: type Machine interface{Unnamed}",
+	}
+	others := []string{
+		"client: field Config.Hidden client.Hidden",
+		"client: type Hidden struct",
+		"client: func InProse()",
+		"framework: method (*Node) New()",
+		"framework/service: type Service interface{Backup}",
+		"server: var ErrBusy error",
+	}
+	page := "InProse client.InProse\n```go\nclient.New(config{Addresses: nil})\n```\n`ErrBusy`, and `node.Framework().Backup`"
+	got := promised(slices.Concat(others, want), []sample{sampleOf("docs/page.md", page)})
+	if !slices.Equal(got, want) {
+		t.Errorf("promised are\n%s", strings.Join(got, "\n"))
+	}
 }

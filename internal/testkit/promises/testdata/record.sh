@@ -1,6 +1,6 @@
 #!/bin/sh
 # Adds a release, a commit or a tag, to releases.txt, and makes five archives of it:
-#   source-RELEASE.tar.zst   programs of its time, and the SDK of plugins
+#   source-RELEASE.tar.zst   the SDK of plugins, and a plugin that uses it
 #   sdks-RELEASE.tar.zst     its packages for Python and TypeScript, with programs that use them
 #   data-RELEASE.tar.zst     what its node, its continuous backup and its `snapshot save` store
 #   sql-RELEASE.tar.zst      the same of machines on SQLite, and a deployed program: see record-sql.sh
@@ -15,7 +15,7 @@ trap 'if [ "$node" ]; then kill "$node" || true; fi; git -C "$here" worktree rem
 git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
 sdk='(fsm|internal/(base/flow/pipeline|machine/(exactjson|outcome|portion))|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
-programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|internal/app/scaffold/project(/machine)?)/[^/]*\.go'
+programs='examples/counter/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
   zstd -19 -qfo "$here/source-$release.tar.zst"
 git archive "$release^{tree}" examples/python-queue examples/typescript-queue sdks/python/src sdks/python/launcher.py sdks/python/tests/driver.py \

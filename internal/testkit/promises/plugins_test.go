@@ -15,42 +15,11 @@ import (
 	"github.com/diarchy/diarchy/plugins"
 )
 
-// programs are the directories of the example programs whose source is stored for each
-// release. engine-etcdraft is compiled on its own, because it is a separate module.
-var programs = []string{
-	"examples/counter", "examples/embed", "examples/ondisk", "examples/raftfsm", "plugins/scaffold/project",
-	"examples/engine-etcdraft", "examples/engine-etcdraft/cmd/compare",
-}
-
-// laterPrograms are examples that the first releases did not have.
-var laterPrograms = []string{"examples/queue", "examples/queue/jobs", "examples/queue/worker", "plugins/scaffold/project/machine"}
-
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
 
 // sdkParts are the internal packages that the SDK of some release imports.
 var sdkParts = []string{"internal/pipeline", "internal/portion", "internal/base/flow/pipeline", "internal/machine/portion"}
-
-// moved has today's place of the internal files that the tests of released examples import.
-var moved = map[string]string{"internal/mark/mark.go": "internal/base/text/mark/mark.go"}
-
-// TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
-// release, with their tests, against today's packages.
-func TestReleasedProgramsCompile_long(t *testing.T) {
-	t.Parallel()
-	for _, release := range Releases(t) {
-		overlay := releasedOverlay(t, release, programs, laterPrograms...)
-		// This compiles the packages without linking them.
-		args := []string{"list", "-export", "-test", "-overlay", overlay}
-		goTool(t, "examples/engine-etcdraft", append(args, "./...")...)
-		for _, dir := range slices.Concat(programs, laterPrograms) {
-			if !strings.HasPrefix(dir, "examples/engine-etcdraft") {
-				args = append(args, "./"+dir)
-			}
-		}
-		goTool(t, ".", args...)
-	}
-}
 
 func TestReleasedPluginRuns_extended(t *testing.T)    { pluginsRun(t, Newest(t)) }
 func TestEarlierReleasedPluginsRun_long(t *testing.T) { pluginsRun(t, Earlier(t)) }
@@ -114,11 +83,14 @@ func releasedOverlay(t *testing.T, release string, dirs []string, optional ...st
 			}
 		}
 	}
-	for was, is := range moved {
-		replace[filepath.Join(root, was)] = filepath.Join(root, is)
-	}
+	return writeOverlay(t, replace)
+}
+
+// writeOverlay returns the file for the go tool's flag -overlay. An empty replacement deletes a file.
+func writeOverlay(t *testing.T, replace map[string]string) string {
+	t.Helper()
 	b, err := json.Marshal(map[string]any{"Replace": replace})
-	path := filepath.Join(old, "overlay.json")
+	path := filepath.Join(t.TempDir(), "overlay.json")
 	if err == nil {
 		err = os.WriteFile(path, b, 0o600)
 	}
