@@ -65,7 +65,7 @@ func lookup(ctx context.Context, r Resolver, host string) ([]netip.Addr, error) 
 // resolveBind returns the address to listen on. It resolves names itself, because
 // memberlist would listen on all interfaces if it got a name instead of an IP address.
 func resolveBind(ctx context.Context, r Resolver, bind string) (netip.Addr, uint16, error) {
-	host, port, err := splitAddr(bind, DefaultPort)
+	host, port, err := splitAddr(bind, defaultPort)
 	if err != nil {
 		return netip.Addr{}, 0, err
 	}

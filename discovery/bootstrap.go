@@ -56,7 +56,7 @@ import (
 //
 // What may block: a node of S may be lost forever after it was ready and before the cluster
 // has formed. Or two sets may each need a node of the other set. Then the promises still
-// bind the other nodes, so they wait. Decision.Complaint says which nodes wait for which,
+// bind the other nodes, so they wait. bootstrapDecision.Complaint says which nodes wait for which,
 // and an operator must decide. Starting a stopped node with --force-new makes it forget its
 // promise. That is safe only if no node of the promised set has formed. Waiting a moment before
 // preparing for a new set (bootstrapper.go) makes such blocks rare; safety does not depend on
@@ -91,8 +91,8 @@ func (a Agreement) equal(b Agreement) bool {
 	return a.Phase == b.Phase && a.Cluster == b.Cluster && slices.Equal(a.Set, b.Set)
 }
 
-// Sighting is what this node knows about another node.
-type Sighting struct {
+// sighting is what this node knows about another node.
+type sighting struct {
 	ID   engine.UUID
 	Name string
 	Addr string
@@ -102,37 +102,37 @@ type Sighting struct {
 	Agreement Agreement
 }
 
-func (s *Sighting) String() string {
+func (s *sighting) String() string {
 	return fmt.Sprintf("%s (%s at %s)", s.Name, s.ID, s.Addr)
 }
 
-// Act is the action to take before Decision.Next is stored.
-type Act uint8
+// bootstrapAct is the action to take before bootstrapDecision.Next is stored.
+type bootstrapAct uint8
 
-// Acts. After the act, store Decision.Next.
+// The actions. After the act, store bootstrapDecision.Next.
 const (
-	ActNone Act = iota
-	// ActForm: form cluster Next.Cluster with the nodes in Decision.Set.
-	ActForm
-	// ActJoin: join cluster Next.Cluster, which other nodes have formed.
-	ActJoin
+	actNone bootstrapAct = iota
+	// actForm: form cluster Next.Cluster with the nodes in bootstrapDecision.Set.
+	actForm
+	// actJoin: join cluster Next.Cluster, which other nodes have formed.
+	actJoin
 )
 
-// Decision is the result of Decide.
-type Decision struct {
-	Act Act
+// bootstrapDecision is the result of decideBootstrap.
+type bootstrapDecision struct {
+	Act bootstrapAct
 	// Next is the node's new promise. Store it durably, after the act if there is one, and
 	// only then publish it.
 	Next Agreement
-	// Set is the set of nodes to form a cluster with, for ActForm.
+	// Set is the set of nodes to form a cluster with, for actForm.
 	Set []engine.UUID
 	// Complaint is a problem that an operator must solve. Waiting is what the node
 	// waits for.
 	Complaint, Waiting string
 }
 
-// SetHash hashes a sorted set of node ids.
-func SetHash(set []engine.UUID) [32]byte {
+// setHash hashes a sorted set of node ids.
+func setHash(set []engine.UUID) [32]byte {
 	h := sha256.New()
 	fmt.Fprintf(h, "diarchy cluster of %d\n", len(set))
 	for _, id := range set {
@@ -141,9 +141,9 @@ func SetHash(set []engine.UUID) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// ClusterOf returns the UUID of the cluster that a sorted set of nodes forms. Node.Form
+// clusterOfSet returns the UUID of the cluster that a sorted set of nodes forms. Node.Form
 // computes the same UUID.
-func ClusterOf(set []engine.UUID) engine.UUID { return catalogue.ClusterID(nodeIDs(set)) }
+func clusterOfSet(set []engine.UUID) engine.UUID { return catalogue.ClusterID(nodeIDs(set)) }
 
 func compareIDs(a, b engine.UUID) int { return bytes.Compare(a[:], b[:]) }
 
@@ -160,16 +160,16 @@ func ascending(set []engine.UUID) bool {
 // bootstrapView is the state on which one decision is based: this node and all others
 // that it sees.
 type bootstrapView struct {
-	self   Sighting
-	others []Sighting
-	byID   map[engine.UUID]*Sighting
+	self   sighting
+	others []sighting
+	byID   map[engine.UUID]*sighting
 }
 
-// Decide decides the next step. The first argument is this node with its durable promise. The
+// decideBootstrap decides the next step. The first argument is this node with its durable promise. The
 // second argument lists the other nodes that this node sees: each id once, and no nodes that
 // have left.
-func Decide(self Sighting, others []Sighting) Decision {
-	v := bootstrapView{self: self, others: others, byID: make(map[engine.UUID]*Sighting, len(others)+1)}
+func decideBootstrap(self sighting, others []sighting) bootstrapDecision {
+	v := bootstrapView{self: self, others: others, byID: make(map[engine.UUID]*sighting, len(others)+1)}
 	for i := range others {
 		v.byID[others[i].ID] = &others[i]
 	}
@@ -183,18 +183,18 @@ func Decide(self Sighting, others []Sighting) Decision {
 	return v.decideFree()
 }
 
-func (v *bootstrapView) stay(complaint, waiting string) Decision {
-	return Decision{Next: v.self.Agreement, Complaint: complaint, Waiting: waiting}
+func (v *bootstrapView) stay(complaint, waiting string) bootstrapDecision {
+	return bootstrapDecision{Next: v.self.Agreement, Complaint: complaint, Waiting: waiting}
 }
 
-func join(cluster engine.UUID) Decision {
-	return Decision{Act: ActJoin, Next: Agreement{Phase: PhaseFormed, Cluster: cluster}}
+func join(cluster engine.UUID) bootstrapDecision {
+	return bootstrapDecision{Act: actJoin, Next: Agreement{Phase: PhaseFormed, Cluster: cluster}}
 }
 
 // formedClusters returns one member of each formed cluster that this node sees, preferably a
 // member that is alive.
-func (v *bootstrapView) formedClusters() map[engine.UUID]*Sighting {
-	seen := map[engine.UUID]*Sighting{}
+func (v *bootstrapView) formedClusters() map[engine.UUID]*sighting {
+	seen := map[engine.UUID]*sighting{}
 	for i := range v.others {
 		o := &v.others[i]
 		if o.Agreement.Phase != PhaseFormed {
@@ -209,9 +209,9 @@ func (v *bootstrapView) formedClusters() map[engine.UUID]*Sighting {
 
 // decideReady: this node is bound to S. It may only form the cluster of S, unless it
 // sees proof that S can never form.
-func (v *bootstrapView) decideReady() Decision {
+func (v *bootstrapView) decideReady() bootstrapDecision {
 	set := v.self.Agreement.Set
-	mine, seen := ClusterOf(set), v.formedClusters()
+	mine, seen := clusterOfSet(set), v.formedClusters()
 	if seen[mine] != nil {
 		return v.form(set)
 	}
@@ -246,12 +246,12 @@ func (v *bootstrapView) decideReady() Decision {
 	return v.form(set)
 }
 
-func (v *bootstrapView) form(set []engine.UUID) Decision {
-	return Decision{Act: ActForm, Set: set, Next: Agreement{Phase: PhaseFormed, Cluster: ClusterOf(set)}}
+func (v *bootstrapView) form(set []engine.UUID) bootstrapDecision {
+	return bootstrapDecision{Act: actForm, Set: set, Next: Agreement{Phase: PhaseFormed, Cluster: clusterOfSet(set)}}
 }
 
 // decideFree: this node has made no final promise yet.
-func (v *bootstrapView) decideFree() Decision {
+func (v *bootstrapView) decideFree() bootstrapDecision {
 	if seen := v.formedClusters(); len(seen) > 0 {
 		return v.joinFormed(seen)
 	}
@@ -270,7 +270,7 @@ func (v *bootstrapView) decideFree() Decision {
 		return v.stay("", why)
 	}
 	if own := v.self.Agreement; own.Phase != PhasePrepared || !slices.Equal(own.Set, set) {
-		return Decision{Next: Agreement{Phase: PhasePrepared, Set: set}, Waiting: "preparing to form a cluster with " + v.names(set)}
+		return bootstrapDecision{Next: Agreement{Phase: PhasePrepared, Set: set}, Waiting: "preparing to form a cluster with " + v.names(set)}
 	}
 	var missing []string
 	for _, id := range set {
@@ -283,12 +283,12 @@ func (v *bootstrapView) decideFree() Decision {
 	if len(missing) > 0 {
 		return v.stay("", "prepared to form a cluster with "+v.names(set)+"; waiting until these have prepared for the same: "+strings.Join(missing, ", "))
 	}
-	return Decision{Next: Agreement{Phase: PhaseReady, Set: set}, Waiting: "promising to form a cluster with " + v.names(set)}
+	return bootstrapDecision{Next: Agreement{Phase: PhaseReady, Set: set}, Waiting: "promising to form a cluster with " + v.names(set)}
 }
 
 // joinFormed joins the cluster that other nodes have formed. If there are several, an
 // operator must decide.
-func (v *bootstrapView) joinFormed(seen map[engine.UUID]*Sighting) Decision {
+func (v *bootstrapView) joinFormed(seen map[engine.UUID]*sighting) bootstrapDecision {
 	if len(seen) > 1 {
 		var each []string
 		for c, w := range seen {
@@ -355,7 +355,7 @@ func (v *bootstrapView) canForm(set []engine.UUID) bool {
 }
 
 func compareHashes(a, b []engine.UUID) int {
-	x, y := SetHash(a), SetHash(b)
+	x, y := setHash(a), setHash(b)
 	return bytes.Compare(x[:], y[:])
 }
 

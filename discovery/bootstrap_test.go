@@ -24,13 +24,13 @@ func testIDs(ns ...int) []engine.UUID {
 // modelNode is one node in the model: its durable promise, everything that it has
 // published, and its view of the other nodes.
 type modelNode struct {
-	Sighting
-	published []Sighting
-	view      map[int]Sighting
+	sighting
+	published []sighting
+	view      map[int]sighting
 	formedSet []engine.UUID // the nodes of the cluster that this node has formed; nil if it has formed none
 }
 
-// model runs Decide on several nodes. Messages may be old, reordered, lost or forwarded by
+// model runs decideBootstrap on several nodes. Messages may be old, reordered, lost or forwarded by
 // others. So a node may see another node in any state that the other node has ever published.
 type model struct {
 	nodes []*modelNode
@@ -40,9 +40,9 @@ type model struct {
 func newModel(t *rapid.T, expects ...int) *model {
 	m := &model{t: t}
 	for i, e := range expects {
-		n := &modelNode{view: map[int]Sighting{}}
-		n.Sighting = Sighting{ID: testID(i + 1), Name: fmt.Sprintf("n%d", i+1), Addr: "a", Alive: true, Expect: e}
-		n.published = []Sighting{n.Sighting}
+		n := &modelNode{view: map[int]sighting{}}
+		n.sighting = sighting{ID: testID(i + 1), Name: fmt.Sprintf("n%d", i+1), Addr: "a", Alive: true, Expect: e}
+		n.published = []sighting{n.sighting}
 		m.nodes = append(m.nodes, n)
 	}
 	return m
@@ -50,38 +50,38 @@ func newModel(t *rapid.T, expects ...int) *model {
 
 // step runs one decision of node i. If crash is true, the node stops after its promise is
 // durable and before any other node sees the promise.
-func (m *model) step(i int, crash bool) Decision {
+func (m *model) step(i int, crash bool) bootstrapDecision {
 	n := m.nodes[i]
-	var others []Sighting
+	var others []sighting
 	for _, s := range n.view {
 		others = append(others, s)
 	}
-	d := Decide(n.Sighting, others)
+	d := decideBootstrap(n.sighting, others)
 	before := n.Agreement
-	if d.Act == ActForm {
+	if d.Act == actForm {
 		n.formedSet = d.Set
 	}
 	n.Agreement = d.Next
 	m.checkStep(n, before, d)
-	if !before.equal(d.Next) || d.Act == ActForm {
+	if !before.equal(d.Next) || d.Act == actForm {
 		m.checkAll() // a step that changes nothing cannot violate an invariant
 	}
 	if crash {
 		clear(n.view)
 	} else if !before.equal(d.Next) {
-		n.published = append(n.published, n.Sighting)
+		n.published = append(n.published, n.sighting)
 	}
 	return d
 }
 
-func (m *model) checkStep(n *modelNode, before Agreement, d Decision) {
+func (m *model) checkStep(n *modelNode, before Agreement, d bootstrapDecision) {
 	if before.Phase == PhaseFormed && !before.equal(d.Next) {
 		m.t.Fatalf("%s left the cluster it had formed: %+v", n.Name, d)
 	}
 	if before.Phase == PhaseReady && d.Next.Phase != PhaseFormed && !before.equal(d.Next) {
 		m.t.Fatalf("%s broke its promise %+v: %+v", n.Name, before, d)
 	}
-	if d.Act == ActForm && !slices.Contains(d.Set, n.ID) {
+	if d.Act == actForm && !slices.Contains(d.Set, n.ID) {
 		m.t.Fatalf("%s forms a set without itself: %+v", n.Name, d)
 	}
 }
@@ -97,10 +97,10 @@ func (m *model) checkAll() {
 	owner := map[engine.UUID]engine.UUID{}
 	for _, set := range formed {
 		for _, id := range set {
-			if c, ok := owner[id]; ok && c != ClusterOf(set) {
+			if c, ok := owner[id]; ok && c != clusterOfSet(set) {
 				m.t.Fatalf("two formed sets share %s: %v", id, formed)
 			}
-			owner[id] = ClusterOf(set)
+			owner[id] = clusterOfSet(set)
 		}
 	}
 	for _, n := range m.nodes {
@@ -111,7 +111,7 @@ func (m *model) checkAll() {
 		if bound && n.Agreement.Phase < PhaseReady {
 			m.t.Fatalf("%s belongs to the set that formed %s, but is only %s", n.Name, c, n.Agreement.Phase)
 		}
-		if n.Agreement.Phase == PhaseFormed && !slices.ContainsFunc(formed, func(s []engine.UUID) bool { return ClusterOf(s) == n.Agreement.Cluster }) {
+		if n.Agreement.Phase == PhaseFormed && !slices.ContainsFunc(formed, func(s []engine.UUID) bool { return clusterOfSet(s) == n.Agreement.Cluster }) {
 			m.t.Fatalf("%s joined cluster %s, which nobody formed", n.Name, n.Agreement.Cluster)
 		}
 	}
@@ -159,7 +159,7 @@ func (m *model) chaos(stepsMax int) {
 			m.sync(r.IntN(1 << len(m.nodes)))
 		case what == 7 && r.IntN(3) == 0: // n restarts and publishes its stored promise
 			clear(n.view)
-			n.published = append(n.published, n.Sighting)
+			n.published = append(n.published, n.sighting)
 		default:
 			m.step(i, r.IntN(12) == 0)
 		}
@@ -287,10 +287,10 @@ func TestBootstrapExcessJoinsOrComplains_extended(t *testing.T) {
 }
 
 // settle lets all nodes see each other until nothing changes any more.
-func (m *model) settle() []Decision {
-	last := make([]Decision, len(m.nodes))
+func (m *model) settle() []bootstrapDecision {
+	last := make([]bootstrapDecision, len(m.nodes))
 	for _, n := range m.nodes { // all nodes restart
-		n.published = append(n.published, n.Sighting)
+		n.published = append(n.published, n.sighting)
 	}
 	for range 20 * len(m.nodes) {
 		changed := false
@@ -307,52 +307,52 @@ func (m *model) settle() []Decision {
 	return last
 }
 
-func sight(n, expect int, alive bool, a Agreement) Sighting {
-	return Sighting{ID: testID(n), Name: fmt.Sprintf("n%d", n), Addr: fmt.Sprintf("10.0.0.%d:7946", n), Alive: alive, Expect: expect, Agreement: a}
+func sight(n, expect int, alive bool, a Agreement) sighting {
+	return sighting{ID: testID(n), Name: fmt.Sprintf("n%d", n), Addr: fmt.Sprintf("10.0.0.%d:7946", n), Alive: alive, Expect: expect, Agreement: a}
 }
 
 func TestDecide(t *testing.T) {
 	none := Agreement{}
 	prepared := func(ns ...int) Agreement { return Agreement{Phase: PhasePrepared, Set: testIDs(ns...)} }
 	ready := func(ns ...int) Agreement { return Agreement{Phase: PhaseReady, Set: testIDs(ns...)} }
-	formedAs := func(ns ...int) Agreement { return Agreement{Phase: PhaseFormed, Cluster: ClusterOf(testIDs(ns...))} }
+	formedAs := func(ns ...int) Agreement { return Agreement{Phase: PhaseFormed, Cluster: clusterOfSet(testIDs(ns...))} }
 	for _, c := range []struct {
 		name   string
-		self   Sighting
-		others []Sighting
-		act    Act
+		self   sighting
+		others []sighting
+		act    bootstrapAct
 		next   Agreement
 		says   string
 	}{
-		{"too few are here", sight(1, 3, true, none), []Sighting{sight(2, 3, true, none)}, ActNone, none, "2 of 3"},
-		{"all are here: prepare", sight(1, 2, true, none), []Sighting{sight(2, 2, true, none)}, ActNone, prepared(1, 2), "preparing"},
-		{"a failed node is not counted", sight(1, 2, true, none), []Sighting{sight(2, 2, false, none)}, ActNone, none, "1 of 2"},
-		{"the smallest ids are taken", sight(3, 2, true, none), []Sighting{sight(1, 2, true, none), sight(2, 2, true, none)}, ActNone, none, "not needed for bootstrap_expect"},
-		{"a node without expect is not counted", sight(1, 2, true, none), []Sighting{sight(2, 0, true, none)}, ActNone, none, "1 of 2"},
-		{"a node without expect waits", sight(1, 0, true, none), []Sighting{sight(2, 2, true, none)}, ActNone, none, "waiting for a cluster"},
-		{"different expect: both are named", sight(1, 3, true, none), []Sighting{sight(2, 5, true, none)}, ActNone, none, "it is 3 on this node, n1"},
-		{"different expect: the other's value", sight(1, 3, true, none), []Sighting{sight(2, 5, true, none)}, ActNone, none, "5 on n2"},
-		{"prepared, the other not yet", sight(1, 2, true, prepared(1, 2)), []Sighting{sight(2, 2, true, none)}, ActNone, prepared(1, 2), "prepared for the same: n2"},
-		{"all prepared: promise", sight(1, 2, true, prepared(1, 2)), []Sighting{sight(2, 2, true, prepared(1, 2))}, ActNone, ready(1, 2), "promising"},
-		{"all prepared, one failed since", sight(1, 2, true, prepared(1, 2)), []Sighting{sight(2, 2, false, prepared(1, 2))}, ActNone, prepared(1, 2), "1 of 2"},
-		{"all promised: form", sight(1, 2, true, ready(1, 2)), []Sighting{sight(2, 2, true, ready(1, 2))}, ActForm, formedAs(1, 2), ""},
-		{"a promise counts after its node failed", sight(1, 2, true, ready(1, 2)), []Sighting{sight(2, 2, false, ready(1, 2))}, ActForm, formedAs(1, 2), ""},
-		{"a promise is not broken for more nodes", sight(2, 2, true, ready(2, 3)), []Sighting{sight(1, 2, true, none), sight(3, 2, true, prepared(2, 3))}, ActNone, ready(2, 3), "the same promise from: n3"},
-		{"one has formed: follow", sight(1, 3, true, ready(1, 2, 3)), []Sighting{sight(2, 3, true, formedAs(1, 2, 3))}, ActForm, formedAs(1, 2, 3), ""},
-		{"sees a formed cluster: joins, never forms", sight(1, 2, true, prepared(1, 2)), []Sighting{sight(2, 2, true, prepared(1, 2)), sight(9, 0, true, formedAs(7, 8))}, ActJoin, formedAs(7, 8), ""},
-		{"a formed cluster that is down is waited for", sight(1, 2, true, none), []Sighting{sight(2, 2, true, none), sight(9, 2, false, formedAs(8, 9))}, ActNone, none, "to come back"},
-		{"two formed clusters: neither", sight(1, 2, true, none), []Sighting{sight(7, 2, true, formedAs(6, 7)), sight(9, 2, true, formedAs(8, 9))}, ActNone, none, "sees several"},
-		{"promised, and a stranger is formed", sight(1, 2, true, ready(1, 2)), []Sighting{sight(2, 2, true, ready(1, 2)), sight(9, 2, true, formedAs(8, 9))}, ActNone, ready(1, 2), "has promised to form cluster"},
-		{"promised, and one of the set is formed elsewhere", sight(1, 2, true, ready(1, 2)), []Sighting{sight(2, 2, true, formedAs(2, 3))}, ActJoin, formedAs(2, 3), ""},
-		{"crossed promises", sight(1, 2, true, ready(1, 2)), []Sighting{sight(2, 2, true, ready(2, 3))}, ActNone, ready(1, 2), "has promised to form one with"},
-		{"a promise that names this node is followed", sight(2, 2, true, prepared(1, 2)), []Sighting{sight(1, 2, true, prepared(1, 2)), sight(3, 2, true, ready(2, 3))}, ActNone, prepared(2, 3), ""},
-		{"a promise among others is waited for", sight(4, 2, true, none), []Sighting{sight(5, 2, true, none), sight(1, 2, true, ready(1, 2))}, ActNone, none, "this node joins it afterwards"},
-		{"a promise that cannot form is not waited for", sight(4, 2, true, none), []Sighting{sight(5, 2, true, none), sight(1, 2, true, ready(1, 2)), sight(2, 2, true, ready(2, 1))}, ActNone, prepared(4, 5), ""},
-		{"formed: for good", sight(1, 2, true, formedAs(1, 2)), []Sighting{sight(9, 2, true, formedAs(8, 9))}, ActNone, formedAs(1, 2), ""},
-		{"expect 1 forms alone", sight(1, 1, true, ready(1)), nil, ActForm, formedAs(1), ""},
+		{"too few are here", sight(1, 3, true, none), []sighting{sight(2, 3, true, none)}, actNone, none, "2 of 3"},
+		{"all are here: prepare", sight(1, 2, true, none), []sighting{sight(2, 2, true, none)}, actNone, prepared(1, 2), "preparing"},
+		{"a failed node is not counted", sight(1, 2, true, none), []sighting{sight(2, 2, false, none)}, actNone, none, "1 of 2"},
+		{"the smallest ids are taken", sight(3, 2, true, none), []sighting{sight(1, 2, true, none), sight(2, 2, true, none)}, actNone, none, "not needed for bootstrap_expect"},
+		{"a node without expect is not counted", sight(1, 2, true, none), []sighting{sight(2, 0, true, none)}, actNone, none, "1 of 2"},
+		{"a node without expect waits", sight(1, 0, true, none), []sighting{sight(2, 2, true, none)}, actNone, none, "waiting for a cluster"},
+		{"different expect: both are named", sight(1, 3, true, none), []sighting{sight(2, 5, true, none)}, actNone, none, "it is 3 on this node, n1"},
+		{"different expect: the other's value", sight(1, 3, true, none), []sighting{sight(2, 5, true, none)}, actNone, none, "5 on n2"},
+		{"prepared, the other not yet", sight(1, 2, true, prepared(1, 2)), []sighting{sight(2, 2, true, none)}, actNone, prepared(1, 2), "prepared for the same: n2"},
+		{"all prepared: promise", sight(1, 2, true, prepared(1, 2)), []sighting{sight(2, 2, true, prepared(1, 2))}, actNone, ready(1, 2), "promising"},
+		{"all prepared, one failed since", sight(1, 2, true, prepared(1, 2)), []sighting{sight(2, 2, false, prepared(1, 2))}, actNone, prepared(1, 2), "1 of 2"},
+		{"all promised: form", sight(1, 2, true, ready(1, 2)), []sighting{sight(2, 2, true, ready(1, 2))}, actForm, formedAs(1, 2), ""},
+		{"a promise counts after its node failed", sight(1, 2, true, ready(1, 2)), []sighting{sight(2, 2, false, ready(1, 2))}, actForm, formedAs(1, 2), ""},
+		{"a promise is not broken for more nodes", sight(2, 2, true, ready(2, 3)), []sighting{sight(1, 2, true, none), sight(3, 2, true, prepared(2, 3))}, actNone, ready(2, 3), "the same promise from: n3"},
+		{"one has formed: follow", sight(1, 3, true, ready(1, 2, 3)), []sighting{sight(2, 3, true, formedAs(1, 2, 3))}, actForm, formedAs(1, 2, 3), ""},
+		{"sees a formed cluster: joins, never forms", sight(1, 2, true, prepared(1, 2)), []sighting{sight(2, 2, true, prepared(1, 2)), sight(9, 0, true, formedAs(7, 8))}, actJoin, formedAs(7, 8), ""},
+		{"a formed cluster that is down is waited for", sight(1, 2, true, none), []sighting{sight(2, 2, true, none), sight(9, 2, false, formedAs(8, 9))}, actNone, none, "to come back"},
+		{"two formed clusters: neither", sight(1, 2, true, none), []sighting{sight(7, 2, true, formedAs(6, 7)), sight(9, 2, true, formedAs(8, 9))}, actNone, none, "sees several"},
+		{"promised, and a stranger is formed", sight(1, 2, true, ready(1, 2)), []sighting{sight(2, 2, true, ready(1, 2)), sight(9, 2, true, formedAs(8, 9))}, actNone, ready(1, 2), "has promised to form cluster"},
+		{"promised, and one of the set is formed elsewhere", sight(1, 2, true, ready(1, 2)), []sighting{sight(2, 2, true, formedAs(2, 3))}, actJoin, formedAs(2, 3), ""},
+		{"crossed promises", sight(1, 2, true, ready(1, 2)), []sighting{sight(2, 2, true, ready(2, 3))}, actNone, ready(1, 2), "has promised to form one with"},
+		{"a promise that names this node is followed", sight(2, 2, true, prepared(1, 2)), []sighting{sight(1, 2, true, prepared(1, 2)), sight(3, 2, true, ready(2, 3))}, actNone, prepared(2, 3), ""},
+		{"a promise among others is waited for", sight(4, 2, true, none), []sighting{sight(5, 2, true, none), sight(1, 2, true, ready(1, 2))}, actNone, none, "this node joins it afterwards"},
+		{"a promise that cannot form is not waited for", sight(4, 2, true, none), []sighting{sight(5, 2, true, none), sight(1, 2, true, ready(1, 2)), sight(2, 2, true, ready(2, 1))}, actNone, prepared(4, 5), ""},
+		{"formed: for good", sight(1, 2, true, formedAs(1, 2)), []sighting{sight(9, 2, true, formedAs(8, 9))}, actNone, formedAs(1, 2), ""},
+		{"expect 1 forms alone", sight(1, 1, true, ready(1)), nil, actForm, formedAs(1), ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := Decide(c.self, c.others)
+			d := decideBootstrap(c.self, c.others)
 			if d.Act != c.act || !d.Next.equal(c.next) {
 				t.Errorf("got act %d, next %+v; want %d, %+v", d.Act, d.Next, c.act, c.next)
 			}

@@ -66,8 +66,8 @@ type BootstrapStatus struct {
 	Waiting, Complaint string
 }
 
-// Bootstrapper carries out Decide's decisions. It stores each promise durably before it
-// publishes the promise, and forms or joins the cluster when Decide says so.
+// Bootstrapper carries out decideBootstrap's decisions. It stores each promise durably before it
+// publishes the promise, and forms or joins the cluster when decideBootstrap says so.
 type Bootstrapper struct {
 	cfg  BootstrapConfig
 	self engine.UUID
@@ -174,7 +174,7 @@ func (b *Bootstrapper) run(ctx context.Context) {
 			close(b.done)
 			return
 		case !isSearched:
-		case d.Act != ActNone:
+		case d.Act != actNone:
 			wait = b.act(ctx, d)
 		case !d.Next.equal(b.current()):
 			if !d.Next.equal(settling) {
@@ -210,9 +210,9 @@ func (b *Bootstrapper) current() Agreement {
 }
 
 // decide makes a decision for the current state and updates the status.
-func (b *Bootstrapper) decide() Decision {
+func (b *Bootstrapper) decide() bootstrapDecision {
 	self, others := b.sightings()
-	d := Decide(self, others)
+	d := decideBootstrap(self, others)
 	if !b.cfg.Pool.Searched() && d.Waiting != "" {
 		d.Waiting = "waiting for the first search for other nodes to finish"
 	}
@@ -233,12 +233,12 @@ func (b *Bootstrapper) setStatus(complaint, waiting string) {
 	}
 }
 
-// sightings converts the pool's members for Decide.
-func (b *Bootstrapper) sightings() (self Sighting, others []Sighting) {
-	self = Sighting{ID: b.self, Alive: true, Expect: b.cfg.Expect, Agreement: b.current()}
+// sightings converts the pool's members for decideBootstrap.
+func (b *Bootstrapper) sightings() (self sighting, others []sighting) {
+	self = sighting{ID: b.self, Alive: true, Expect: b.cfg.Expect, Agreement: b.current()}
 	place := map[engine.UUID]int{}
 	for _, m := range b.cfg.Pool.Members() {
-		s := Sighting{ID: m.Meta.ID, Name: m.Name, Addr: m.GossipAddr, Alive: m.Status == Alive, Expect: m.Meta.Expect, Agreement: m.Meta.Agreement}
+		s := sighting{ID: m.Meta.ID, Name: m.Name, Addr: m.GossipAddr, Alive: m.Status == Alive, Expect: m.Meta.Expect, Agreement: m.Meta.Agreement}
 		if m.Self {
 			self.Name, self.Addr = s.Name, s.Addr
 			continue
@@ -257,7 +257,7 @@ func (b *Bootstrapper) sightings() (self Sighting, others []Sighting) {
 	}
 	for _, m := range b.cfg.Pool.Strangers() { // not alive, so that they can only keep this node from joining
 		if _, seen := place[m.Meta.ID]; !seen {
-			others = append(others, Sighting{ID: m.Meta.ID, Name: m.Name, Addr: m.GossipAddr, Agreement: m.Meta.Agreement})
+			others = append(others, sighting{ID: m.Meta.ID, Name: m.Name, Addr: m.GossipAddr, Agreement: m.Meta.Agreement})
 		}
 	}
 	return self, others
@@ -277,10 +277,10 @@ func (b *Bootstrapper) promise(next Agreement) time.Duration {
 
 // act forms or joins a cluster, and then stores the new phase. It returns how long to wait
 // before the next step.
-func (b *Bootstrapper) act(ctx context.Context, d Decision) time.Duration {
+func (b *Bootstrapper) act(ctx context.Context, d bootstrapDecision) time.Duration {
 	var err error
 	verb := "form"
-	if d.Act == ActForm {
+	if d.Act == actForm {
 		err = b.cfg.Form(ctx, d.Next.Cluster, nodeIDs(d.Set))
 	} else {
 		verb = "join"

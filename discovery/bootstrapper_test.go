@@ -124,7 +124,7 @@ func TestBootstrapWithPartialViews(t *testing.T) {
 	for i, a := range as {
 		for _, set := range a.formed {
 			forms++
-			if len(set) != 3 || !slices.IsSorted(set) || !slices.Contains(set, pools[i].cfg.ID) || ClusterOf(uuids(t, set)) != cluster {
+			if len(set) != 3 || !slices.IsSorted(set) || !slices.Contains(set, pools[i].cfg.ID) || clusterOfSet(uuids(t, set)) != cluster {
 				t.Errorf("%s formed %v", pools[i].cfg.Name, set)
 			}
 			for _, id := range set {
@@ -197,7 +197,7 @@ func TestBootstrapContinuesAfterARestart(t *testing.T) {
 	says(t, b1, "1 of 2")
 	n2 = start(t, conf)
 	b2, a2 := bootstrap(t, n2, d2, 2)
-	if s1, s2 := done(t, b1), done(t, b2); s1.Cluster != ClusterOf(set) || s2.Cluster != ClusterOf(set) {
+	if s1, s2 := done(t, b1), done(t, b2); s1.Cluster != clusterOfSet(set) || s2.Cluster != clusterOfSet(set) {
 		t.Errorf("%+v, %+v", s1, s2)
 	}
 	if len(a1.formed) != 1 || len(a2.formed) != 1 {
@@ -209,7 +209,7 @@ func TestBootstrapContinuesAfterARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	if s := done(t, again); s.Cluster != ClusterOf(set) || len(a2.formed) != 1 {
+	if s := done(t, again); s.Cluster != clusterOfSet(set) || len(a2.formed) != 1 {
 		t.Errorf("after another start: %+v, formed %v", s, a2.formed)
 	}
 }

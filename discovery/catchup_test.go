@@ -31,7 +31,7 @@ func TestBootstrapDoesNotDependOnGossipPackets(t *testing.T) {
 		b, _ := bootstrap(t, pools[i], t.TempDir(), nodes)
 		all = append(all, b)
 	}
-	want := ClusterOf(uuids(t, sortedIDs(pools...)))
+	want := clusterOfSet(uuids(t, sortedIDs(pools...)))
 	for _, b := range all {
 		if got := done(t, b).Cluster; got != want {
 			t.Errorf("a node is in cluster %s, expected %s", got, want)

@@ -15,11 +15,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// DefaultPort is used for addresses without a port.
-const DefaultPort = 7946
+// defaultPort is used for addresses without a port.
+const defaultPort = 7946
 
-// NameBytesMax limits a node's name, because every gossip packet carries it.
-const NameBytesMax = 128
+// nameBytesMax limits a node's name, because every gossip packet carries it.
+const nameBytesMax = 128
 
 // Config configures a Pool.
 type Config struct {
@@ -49,7 +49,7 @@ type Config struct {
 	// ClientAddr is the "host:port" for clients, or empty if there is none. A missing host is
 	// completed as for PeerAddr. A host name is not resolved.
 	ClientAddr string
-	// Version is the program's version, shown to users. It is cut to VersionBytesMax.
+	// Version is the program's version, shown to users. A long one is cut.
 	Version string
 	// Level is the highest feature level that the node can work at; 0 means 1.
 	Level int
@@ -169,8 +169,8 @@ func checkName(name string) error {
 	switch {
 	case name == "":
 		return invalid("the node's name is empty: give each node a unique name of letters, digits, '.', '-' and '_'")
-	case len(name) > NameBytesMax:
-		return invalid("the node's name is %d bytes long, at most %d are allowed: set a shorter name", len(name), NameBytesMax)
+	case len(name) > nameBytesMax:
+		return invalid("the node's name is %d bytes long, at most %d are allowed: set a shorter name", len(name), nameBytesMax)
 	}
 	for _, r := range name {
 		ok := r == '.' || r == '-' || r == '_' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'

@@ -202,7 +202,7 @@ func TestSetMeta(t *testing.T) {
 	long.Version = "v" + strings.Repeat("9", 100)
 	b := start(t, long)
 	sees(t, b, "n1=alive n2=alive")
-	if v := member(t, b, "n2").Version; len(v) != VersionBytesMax {
+	if v := member(t, b, "n2").Version; len(v) != versionBytesMax {
 		t.Errorf("a long version became %q", v)
 	}
 	changed := b.Changed()

@@ -12,14 +12,14 @@ import (
 )
 
 // Limits of a node's metadata record. The longest record has metaHead + 16 +
-// ClientBytesMax + VersionBytesMax + 16*ExpectMax = 402 bytes. memberlist panics above
+// clientBytesMax + versionBytesMax + 16*expectMax = 402 bytes. memberlist panics above
 // 512.
 const (
-	ClientBytesMax  = 128
-	VersionBytesMax = 32
-	// ExpectMax is the highest value of bootstrap_expect, which is the number of nodes that
+	clientBytesMax  = 128
+	versionBytesMax = 32
+	// expectMax is the highest value of bootstrap_expect, which is the number of nodes that
 	// form a new cluster. More nodes can join later.
-	ExpectMax = 9
+	expectMax = 9
 )
 
 const (
@@ -56,7 +56,7 @@ var errMeta = errors.New("malformed node metadata")
 // encode returns the record. Version 1, integers big-endian:
 //
 //	 0 version   1 flags   2 phase   3 expect
-//	 4 id [16]  20 cluster [16]  36 SetHash [32]  68 run u64  76 peer port u16
+//	 4 id [16]  20 cluster [16]  36 setHash [32]  68 run u64  76 peer port u16
 //	78 peer address length (0, 4, 16)  79 client length  80 version length
 //	81 number of ids in Agreement.Set
 //	82 peer address, client, version, ids [16] each, ascending
@@ -73,7 +73,7 @@ func (m *Meta) encode() ([]byte, error) {
 	copy(b[4:], m.ID[:])
 	copy(b[20:], m.Cluster[:])
 	if len(m.Agreement.Set) > 0 {
-		h := SetHash(m.Agreement.Set)
+		h := setHash(m.Agreement.Set)
 		copy(b[36:], h[:])
 	}
 	binary.BigEndian.PutUint64(b[68:], m.Run)
@@ -94,8 +94,8 @@ func (m *Meta) encode() ([]byte, error) {
 
 // CheckExpect checks the number of nodes that form a new cluster.
 func CheckExpect(n int) error {
-	if n < 0 || n > ExpectMax {
-		return invalid("bootstrap_expect is %d: expected 0 (join only) to %d; more nodes join once the cluster is formed", n, ExpectMax)
+	if n < 0 || n > expectMax {
+		return invalid("bootstrap_expect is %d: expected 0 (join only) to %d; more nodes join once the cluster is formed", n, expectMax)
 	}
 	return nil
 }
@@ -103,8 +103,8 @@ func CheckExpect(n int) error {
 // CheckClientAddr checks that gossip can carry an address for clients.
 func CheckClientAddr(addr string) error {
 	switch {
-	case len(addr) > ClientBytesMax:
-		return invalid("the client address %q is %d bytes long, at most %d are allowed", addr, len(addr), ClientBytesMax)
+	case len(addr) > clientBytesMax:
+		return invalid("the client address %q is %d bytes long, at most %d are allowed", addr, len(addr), clientBytesMax)
 	case !printable(addr):
 		return invalid("the client address holds characters other than printable ASCII")
 	}
@@ -120,8 +120,8 @@ func (m *Meta) check() error {
 	switch {
 	case m.ID == engine.UUID{}:
 		return errors.New("node metadata without an id")
-	case len(m.Version) > VersionBytesMax:
-		return fmt.Errorf("the version %q is %d bytes long, at most %d are allowed", m.Version, len(m.Version), VersionBytesMax)
+	case len(m.Version) > versionBytesMax:
+		return fmt.Errorf("the version %q is %d bytes long, at most %d are allowed", m.Version, len(m.Version), versionBytesMax)
 	case !printable(m.Version):
 		return errors.New("the version holds characters other than printable ASCII")
 	case a.Phase > PhaseFormed:
@@ -130,8 +130,8 @@ func (m *Meta) check() error {
 		return errors.New("a node is formed if and only if it names a cluster")
 	case (a.Phase == PhasePrepared || a.Phase == PhaseReady) != (len(a.Set) > 0):
 		return errors.New("a node has a set of ids if and only if it is prepared or ready")
-	case len(a.Set) > ExpectMax || !ascending(a.Set):
-		return fmt.Errorf("a set of ids holds at most %d, ascending", ExpectMax)
+	case len(a.Set) > expectMax || !ascending(a.Set):
+		return fmt.Errorf("a set of ids holds at most %d, ascending", expectMax)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		return Meta{}, errMeta
 	}
 	ipLen, clientLen, versionLen, ids := int(b[78]), int(b[79]), int(b[80]), int(b[81])
-	if len(b) != metaHead+ipLen+clientLen+versionLen+16*ids || ids > ExpectMax {
+	if len(b) != metaHead+ipLen+clientLen+versionLen+16*ids || ids > expectMax {
 		return Meta{}, errMeta
 	}
 	var m Meta
@@ -182,7 +182,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	}
 	var h [32]byte
 	if ids > 0 {
-		h = SetHash(m.Agreement.Set)
+		h = setHash(m.Agreement.Set)
 	}
 	if h != [32]byte(b[36:68]) || (b[1]&flagFormed != 0) != (m.Cluster != engine.UUID{}) {
 		return Meta{}, errMeta

@@ -17,10 +17,10 @@ import (
 
 func longestMeta() Meta {
 	return Meta{
-		ID: testID(1), Run: math.MaxUint64, Expect: ExpectMax,
+		ID: testID(1), Run: math.MaxUint64, Expect: expectMax,
 		Agreement: Agreement{Phase: PhaseReady, Set: testIDs(1, 2, 3, 4, 5, 6, 7, 8, 9)},
 		Peer:      netip.MustParseAddrPort("[2001:db8::1]:65535"),
-		Client:    strings.Repeat("c", ClientBytesMax), Version: strings.Repeat("v", VersionBytesMax),
+		Client:    strings.Repeat("c", clientBytesMax), Version: strings.Repeat("v", versionBytesMax),
 	}
 }
 
@@ -67,12 +67,12 @@ func TestMetaGolden(t *testing.T) {
 	const want = "01000103" + "04000000000000000000000000000001" + "00000000000000000000000000000000" +
 		"HASH" + "0102030405060708" + "0001" + "04030202" + "0a000001" + "633a31" + "7631" +
 		"01000000000000000000000000000001" + "04000000000000000000000000000001"
-	h := SetHash(testIDs(1, 4))
+	h := setHash(testIDs(1, 4))
 	if got := hex.EncodeToString(b); got != strings.Replace(want, "HASH", hex.EncodeToString(h[:]), 1) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	// The cluster's UUID must never change either, because nodes compare it.
-	if got := ClusterOf(testIDs(1, 4)).String(); got != "266d9323-86dd-436c-a077-cd3a947e9efa" {
+	if got := clusterOfSet(testIDs(1, 4)).String(); got != "266d9323-86dd-436c-a077-cd3a947e9efa" {
 		t.Errorf("ClusterOf = %s", got)
 	}
 }

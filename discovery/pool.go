@@ -202,7 +202,7 @@ func (p *Pool) ownMeta(advertise, peerIP netip.Addr) (Meta, error) {
 		return Meta{}, err
 	}
 	m := Meta{ID: id, Cluster: p.cfg.Cluster, Run: rand.Uint64()}
-	m.Version = p.cfg.Version[:min(len(p.cfg.Version), VersionBytesMax)]
+	m.Version = p.cfg.Version[:min(len(p.cfg.Version), versionBytesMax)]
 	if m.Cluster != (engine.UUID{}) {
 		m.Agreement = Agreement{Phase: PhaseFormed, Cluster: m.Cluster}
 	}

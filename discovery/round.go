@@ -145,7 +145,7 @@ func (c *collector) names(source string, addrs []string) []netip.AddrPort {
 }
 
 func resolveJoinAddr(ctx context.Context, r Resolver, addr string) (found []netip.AddrPort, _ error) {
-	host, port, err := splitAddr(addr, DefaultPort)
+	host, port, err := splitAddr(addr, defaultPort)
 	if err != nil {
 		return nil, err
 	} else if port == 0 {

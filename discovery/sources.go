@@ -43,7 +43,7 @@ func ParseSource(s string) (Discoverer, error) { return parseSource(s, net.Defau
 func parseSource(s string, r Resolver) (Discoverer, error) {
 	scheme, rest, found := strings.Cut(s, "://")
 	if !found {
-		if _, port, err := splitAddr(s, DefaultPort); err != nil {
+		if _, port, err := splitAddr(s, defaultPort); err != nil {
 			return nil, err
 		} else if port == 0 {
 			return nil, invalid("join address %q: port 0 cannot be joined", s)
@@ -55,7 +55,7 @@ func parseSource(s string, r Resolver) (Discoverer, error) {
 	}
 	switch scheme {
 	case "dns":
-		host, port, err := splitAddr(rest, DefaultPort)
+		host, port, err := splitAddr(rest, defaultPort)
 		if err != nil || host == "" || port == 0 {
 			return nil, invalid("join source %q: expected dns://host:port", s)
 		}
@@ -148,7 +148,7 @@ func parseAddrLines(text string) ([]string, error) {
 			errs = append(errs, fmt.Errorf("line %d: more than %d addresses; the rest is ignored", i+1, sourceAddrsMax))
 			break
 		}
-		if _, _, err := splitAddr(line, DefaultPort); err != nil {
+		if _, _, err := splitAddr(line, defaultPort); err != nil {
 			if len(errs) < 3 {
 				errs = append(errs, fmt.Errorf("line %d: %w", i+1, err))
 			}

@@ -58,11 +58,11 @@ type LocalReplica struct {
 // nothing, so the node may be running. Replicas with a damaged group.json are left out.
 // If all are damaged, it returns an error.
 func LocalReplicas(dataDir string) ([]LocalReplica, error) {
-	return LocalReplicasOn(storage.OS, dataDir)
+	return localReplicasOn(storage.OS, dataDir)
 }
 
-// LocalReplicasOn is LocalReplicas for a node with NodeConfig.FS.
-func LocalReplicasOn(fsys storage.FS, dataDir string) ([]LocalReplica, error) {
+// localReplicasOn is LocalReplicas for a node with NodeConfig.FS.
+func localReplicasOn(fsys storage.FS, dataDir string) ([]LocalReplica, error) {
 	d := datadir.At(fsys, dataDir, nil)
 	records, err := d.Readable()
 	var out []LocalReplica

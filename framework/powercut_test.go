@@ -262,7 +262,7 @@ func TestRecoverSurvivesAPowerCutAtAnyPoint_extended(t *testing.T) {
 			}
 			incarnation := func(disk *memfs.FS) uint32 {
 				t.Helper()
-				all, err := LocalReplicasOn(disk, dir)
+				all, err := localReplicasOn(disk, dir)
 				i := slices.IndexFunc(all, func(r LocalReplica) bool { return r.Group.ID == id })
 				if i < 0 {
 					t.Fatalf("the replica is gone: %v", err)

@@ -64,7 +64,7 @@ var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packe
 // Driver returns this engine's entry for cmd/cli's table of engines.
 func Driver() engine.Driver {
 	return engine.Driver{
-		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features, SupportsFS: supportsFS, ApplyBacklog: applyBacklog,
+		New: New, Check: checkSettings, CheckConfig: checkConfig, Recover: Recover, Features: features, SupportsFS: supportsFS, ApplyBacklog: applyBacklog,
 		Timeouts: map[string]string{heartbeatOption: defaultHeartbeat.String(), electionOption: defaultHeartbeat.String()},
 	}
 }
@@ -75,8 +75,8 @@ func supportsFS(options map[string]string) bool {
 	return err == nil && s.logStore != storeWAL && s.logStore != storeBolt
 }
 
-// Check returns an error if this engine does not support the durability or an option.
-func Check(durability string, options map[string]string) error {
+// checkSettings returns an error if this engine does not support the durability or an option.
+func checkSettings(durability string, options map[string]string) error {
 	return checkConfig(engine.Config{Durability: durability, Options: options})
 }
 

@@ -142,7 +142,7 @@ func driverWith(s seams) engine.Driver {
 			}
 			return e, nil
 		},
-		Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,
+		Check: checkSettings, CheckConfig: checkConfig, Recover: Recover, Features: features,
 		SupportsFS:   func(map[string]string) bool { return true },
 		ApplyBacklog: journal.ApplyBacklog,
 		Timeouts:     map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},

@@ -59,8 +59,8 @@ type settings struct {
 	silentN              uint64 // see vsr.Config.SilentTicks
 }
 
-// Check returns an error if this engine does not support the durability or an option.
-func Check(durability string, options map[string]string) error {
+// checkSettings returns an error if this engine does not support the durability or an option.
+func checkSettings(durability string, options map[string]string) error {
 	return checkConfig(engine.Config{Durability: durability, Options: options})
 }
 
