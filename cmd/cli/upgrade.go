@@ -83,7 +83,7 @@ func printReleases(cmd *cobra.Command, s *pb.ReleaseStatusResponse) error {
 		fmt.Fprintf(out, "- %s\n", why)
 	}
 	if len(s.GetBehind()) > 0 {
-		fmt.Fprintf(out, "- groups that reach this level within seconds, once they have a leader: %s\n", strings.Join(s.GetBehind(), ", "))
+		fmt.Fprintf(out, "- groups that reach this level within seconds, once they have a leader and are not halted: %s\n", strings.Join(s.GetBehind(), ", "))
 	}
 	return nil
 }
