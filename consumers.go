@@ -11,7 +11,8 @@ import (
 	"github.com/diarchy/diarchy/internal/protocol/consuming"
 )
 
-// Package client has the same types, so one sink works with both.
+// Package client has the same types, so one sink works with both. For their details, run
+// 'go doc -all github.com/diarchy/diarchy/internal/protocol/consuming'.
 type (
 	// ConsumeOptions configure [Group.Consume]: Position, Undo, MaxEvents, MaxBytes and Lease.
 	ConsumeOptions = consuming.Options

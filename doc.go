@@ -12,15 +12,14 @@
 //	balance, err = Balance.Call(ctx, ledger, "ann")                  // linearizable
 //
 // Each node has its own name, directory and address, and stays open while the others need it.
-// The example below is a complete program with one node, including the state machine.
+// Pay and Balance are declared with package fsm/typed. This package's example is a complete program with one node,
+// and examples/embed has three.
 //
 // A machine can also talk back. [Group.Events] follows its events, [Group.Propose] waits for an answer that
 // comes later, and [Group.OpenSession] opens a session whose end the machine is told of.
 // [OpenLocks] gives the program locks and elections.
 //
 // # Which package for what
-//
-// Most programs need only this package and some of the next ten.
 //
 // To write a state machine:
 //   - [github.com/diarchy/diarchy/fsm/typed]: typed commands and queries, on a state that is a plain struct
@@ -42,13 +41,20 @@
 // To talk to a cluster from another program:
 //   - [github.com/diarchy/diarchy/client]: the Go client
 //
-// The other packages are for fewer readers. Start here:
-//   - [github.com/diarchy/diarchy/embedded/clientport] and [github.com/diarchy/diarchy/embedded/backups] give
-//     a node the port for clients and the backups that an agent has
-//   - [github.com/diarchy/diarchy/server] serves [Node.Framework] to clients, on the program's own terms
-//   - [github.com/diarchy/diarchy/framework] is the node, for programs that assemble one themselves
-//   - [github.com/diarchy/diarchy/framework/engine] is the contract for authors of engines, and
-//     [github.com/diarchy/diarchy/compare] compares engines under load and faults
+// To give an embedded node what an agent has:
+//   - [github.com/diarchy/diarchy/embedded/clientport]: the port for clients
+//   - [github.com/diarchy/diarchy/embedded/backups]: scheduled and continuous backups
+//   - [github.com/diarchy/diarchy/server]: serves [Node.Framework] to clients, on the program's own terms
 //
+// To write a consensus engine:
+//   - [github.com/diarchy/diarchy/framework/enginekit/protocol]: start here, with a protocol's handlers and no I/O
+//   - [github.com/diarchy/diarchy/framework/enginekit/explorer]: searches such a protocol for bugs
+//   - [github.com/diarchy/diarchy/framework/enginekit/runner]: turns it into an engine, for [Config.Engines]
+//   - [github.com/diarchy/diarchy/framework/engine]: the contract, for an engine that does its own I/O
+//   - [github.com/diarchy/diarchy/framework/enginetest]: tests that any engine must pass
+//   - [github.com/diarchy/diarchy/cmd/cli]: the diarchy command with your engines, and
+//     [github.com/diarchy/diarchy/compare] compares them under load and faults
+//
+// The doc of each other package names its audience.
 // docs/internals/architecture.md shows how the packages build on each other.
 package diarchy

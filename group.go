@@ -18,6 +18,8 @@ import (
 //   - Engine: "raft"
 //   - Machine: the one in Config.Machines with the group's name
 //   - Replicas: 3, or Config.Nodes if that is less
+//
+// [service.GroupSpec] has all fields.
 type GroupSpec = service.GroupSpec
 
 // ErrRefused means that the state machine executed a command and refused it. The error's

@@ -5,25 +5,18 @@
 // Audience: programs that assemble a node from its parts, or need more of it than package diarchy offers.
 //
 // It contains no engine, starts no plugin process and speaks no gossip: NodeConfig
-// provides all three. Package framework is built on these packages. None of them imports
-// one that is listed after it:
-//
-//	engine     the contract of consensus engines; the errors
-//	service    what a node offers to its clients
-//	catalogue  the replicated list of the cluster's nodes and groups
-//	peer       calls from one node to another
-//	replica    one replica: an engine joined to a machine
-//
-// Package streamnet carries connections between nodes. Packages health and plan have the pure
-// decisions: how a group is, and where its replicas go.
+// provides all three. Package engine is the contract of consensus engines, and package service has what a node offers
+// to its clients.
 //
 // # The parts of a node
 //
 // The parts are packages below internal/. Each owns its state, gets what it needs in a Config, and knows nothing of
-// Node. Each imports only those before it.
+// Node. Each imports only those before it, and those in the module's internal/node, such as the replica and the catalogue.
 //
 // What the node has and knows:
 //
+//	peer          calls from one node to another
+//	plan          where replicas go, as pure decisions
 //	view          the catalogue as this node knows it
 //	gossip        which nodes are alive, gone or joining
 //	peercalls     short calls to other nodes, and their last responses

@@ -9490,8 +9490,8 @@ type RestoreSnapshotRequest struct {
 	// In the first message.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Chunk []byte `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	// Set in the last message. If the stream ends without it, the backup is incomplete
-	// and nothing is restored.
+	// Set in the last message. If the stream ends before the backup does, nothing is restored. Once
+	// the whole backup has arrived, the restore may happen even without this field.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// In the first message: refuse (conflict) if the group has executed a command.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`

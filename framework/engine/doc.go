@@ -3,7 +3,7 @@
 //
 // Audience: authors of engines. Other programs need only its errors.
 //
-// It contains no engine. Package internal/node/replica executes the entries that an engine
+// It contains no engine. The node executes the entries that an engine
 // has committed. To write an engine, read engine.go first, then driver.go and errors.go, and run
 // the tests in framework/enginetest. Package framework/enginekit has the parts that every
 // engine needs.

@@ -18,8 +18,8 @@ import (
 	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
-// Trio is a group of three replicas over TCP and on disk, without a Node. It is for tests
-// of state machines.
+// Trio is a group of three replicas over TCP and on disk, without a Node. It is for Diarchy's own
+// tests. Test your state machine with package clustertest.
 type Trio struct {
 	t        testing.TB
 	driver   engine.Driver

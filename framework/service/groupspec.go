@@ -156,9 +156,9 @@ func (l Limits) CompareEvery() time.Duration { return time.Duration(l.CompareSec
 // equal on all replicas.
 type GroupSpec struct {
 	Name string `json:"name"`
-	// Engine names a driver: "raft" or "vsr".
+	// Engine is "raft", "vsr", or the name of an engine that the program has added.
 	Engine string `json:"engine"`
-	// Machine is "builtin:NAME" or "plugin:NAME[@VERSION]".
+	// Machine is "builtin:NAME" or "plugin:NAME[@VERSION]". An embedded node also takes a key of its Config.Machines.
 	Machine string `json:"machine"`
 	// Replicas is the number of voters. Nodes, if set, are the nodes that get a replica.
 	Replicas int             `json:"replicas"`

@@ -11,6 +11,8 @@
 //
 //	typed.New(typed.Config[Seats]{Name: "seats"}, typed.OnCommand(Buy, (*Seats).buy))
 //
+// A node takes an [fsm.Factory], so wrap that: func(context.Context) (fsm.Machine, error) { return typed.New(…), nil }.
+//
 // The same call works on a client, on an embedded node and in a test:
 //
 //	ticket, err := Buy.Call(ctx, group, Order{Seat: 12})

@@ -103,7 +103,7 @@ type Snapshot struct {
 type Status struct {
 	// Role is [Follower], [Candidate] or [Leader].
 	Role Role
-	// Leader is the member that a follower follows, or None.
+	// Leader is the member that a follower follows, or None. A leader may leave it None.
 	Leader ID
 	// Match is required of a leader: the index up to which each other member is known to have the log.
 	// The kit only reads it.

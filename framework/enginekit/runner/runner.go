@@ -2,6 +2,8 @@
 //
 //	cli.Main(cli.Options{Engines: map[string]engine.Driver{"paxos": runner.Driver(paxos.Spec)}})
 //
+// An embedded node takes the same map as diarchy.Config.Engines. A group chooses the engine by its key.
+//
 // Audience: authors of engines.
 //
 // It provides the loop, batching, connections, a checksummed log, snapshots and their transfer, trimming, the outcomes

@@ -4796,8 +4796,8 @@ export type RestoreSnapshotRequest = Message<"diarchy.v1.RestoreSnapshotRequest"
   chunk: Uint8Array;
 
   /**
-   * Set in the last message. If the stream ends without it, the backup is incomplete
-   * and nothing is restored.
+   * Set in the last message. If the stream ends before the backup does, nothing is restored. Once
+   * the whole backup has arrived, the restore may happen even without this field.
    *
    * @generated from field: bool complete = 3;
    */
