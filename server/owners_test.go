@@ -263,7 +263,6 @@ func TestRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTenants(t, "bob")
 		c.must(c.add(&pb.Access{Name: "ann", RateLimit: proto.Uint32(1)}))
-		//lint:ignore SA1019 released programs call it
 		c.must(c.admin.UpdateAccess(c.ctx, &pb.Access{Name: "ann", Rules: []*pb.AccessRule{{Right: "write", Groups: "k*"}}})) // the limit stays
 		for i, way := range []string{"HTTP", "gRPC", "Stream"} {
 			ann, id := door{c, way, c.addrs[0], "ann"}, service.SessionID{byte(i + 1)}
