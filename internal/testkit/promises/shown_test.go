@@ -193,7 +193,7 @@ func TestOnlyWhatIsShownIsPromised(t *testing.T) {
 		"server: var ErrBusy error",
 	}
 	page := "InProse client.InProse\n```go\nclient.New(config{Addresses: nil})\n```\n`ErrBusy`, and `node.Framework().Backup`"
-	got := promised(slices.Concat(others, want), []sample{sampleOf("docs/page.md", page)})
+	got := promised(slices.Concat(others, want), []sample{sampleOf("README.md", page)})
 	if !slices.Equal(got, want) {
 		t.Errorf("promised are\n%s", strings.Join(got, "\n"))
 	}
