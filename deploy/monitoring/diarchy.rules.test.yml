@@ -67,15 +67,6 @@ tests:
   - interval: 1m
     input_series:
       - *scraped
-      - {series: 'diarchy_leader_changes_total{job="diarchy",group="orders",instance="n1"}', values: '0+1x40'}
-    promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 40m
-        exp_samples: [{labels: 'ALERTS{alertname="DiarchyLeaderChangesOften", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
-  - interval: 1m
-    input_series:
-      - *scraped
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
     promql_expr_test:

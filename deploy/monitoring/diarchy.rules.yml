@@ -99,8 +99,7 @@ groups:
           description: '''diarchy group status {{ $labels.group }}'' describes the problem of the replica on {{ $labels.instance }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyLeaderChangesOften
-        # The second part is for nodes of earlier releases, which cannot tell elections from handovers.
-        expr: 'sum by (job, group) (increase(diarchy_elections_won_total[30m])) > 6 or (increase(diarchy_leader_changes_total[30m]) unless increase(diarchy_elections_won_total[30m])) > 6'
+        expr: 'sum by (job, group) (increase(diarchy_elections_won_total[30m])) > 6'
         for: 5m
         labels: {severity: warning}
         annotations:
