@@ -54,10 +54,6 @@ func (s *Server) fetchOnce(ctx context.Context, group string, f service.Fetch) (
 	return d, err
 }
 
-func (s *Server) listConsumers(ctx context.Context, group string) ([]service.ConsumerStatus, error) {
-	return s.svc.ListConsumers(ctx, group)
-}
-
 // changeConsumer takes the change's event in its text form.
 func (s *Server) changeConsumer(ctx context.Context, group string, c service.ConsumerChange, event string) (err error) {
 	c.Event, err = service.ParseEventID(event)
@@ -77,7 +73,7 @@ func (s *Server) skipEvents(ctx context.Context, group, consumer, through string
 }
 
 func (p *rpc) ListConsumers(ctx context.Context, m *pb.ListConsumersRequest) (*pb.ListConsumersResponse, error) {
-	list, err := p.s.listConsumers(ctx, m.Group)
+	list, err := p.svc.ListConsumers(ctx, m.Group)
 	return &pb.ListConsumersResponse{Consumers: each(list, consumerPB)}, toConnect(err)
 }
 

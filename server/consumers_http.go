@@ -31,7 +31,7 @@ type consumerList struct {
 
 func (s *Server) getConsumers(w http.ResponseWriter, r *request) error {
 	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
-		list, err := s.listConsumers(ctx, r.group)
+		list, err := s.svc.ListConsumers(ctx, r.group)
 		return consumerList{orEmpty(list)}, err
 	})
 }

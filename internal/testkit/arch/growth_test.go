@@ -26,7 +26,7 @@ var larger = map[string]int{
 	"internal/node/replica.applier":         131,
 	"internal/node/replica.shared":          65,
 	"raftengine.replica":                    83,
-	"server.Server":                         150,
+	"server.Server":                         149,
 	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
