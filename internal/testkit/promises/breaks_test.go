@@ -27,7 +27,7 @@ func TestOnlyANamedBreakIsAccepted(t *testing.T) {
 		{"api", "client: method (*Group) Propose([]byte) error", "client.Group.Propose", "client.Propose"},
 		{"api", "client: method (Group) Name() string", "client.Group", "client.Group.Propose"},
 		{"api", "framework/service: field Usage.Keys int", "framework/service.Usage.Keys", "framework/service.Usage.Key"},
-		{"api", "framework/internal/plan: type Step struct", "framework/internal/plan", "framework"},
+		{"api", "framework/plan: type Step struct", "framework/plan", "framework"},
 		{"commands", "diarchy kv get --token-file VALUE", "diarchy kv get --token-file", "diarchy kv get --token"},
 		{"commands", "diarchy kv put, arguments: 1", "diarchy kv put", "diarchy kv get"},
 		{"routes", "GET /v1/groups/{group}/events ?topic", "GET /v1/groups/{group}/events", "GET /v1/groups"},
