@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import gc
 import sqlite3
 import subprocess
 import sys
@@ -49,6 +50,22 @@ class SqlMachineTest(unittest.TestCase):
             replica = doing(work)
             self.assertRaises(Refused, replica.propose, {})
             self.assertEqual(values(replica), [1, 2])
+
+    def test_statements_leave_nothing_behind(self):
+        def work(m):
+            for _ in range(1000):
+                m.db.execute("select v from t").fetchone()
+
+        replica = doing(work)
+
+        def objects():
+            replica.propose({})
+            replica.query({})
+            gc.collect()
+            return len(gc.get_objects())
+
+        before = objects()
+        self.assertLess(objects() - before, 500)
 
     def test_a_script_does_not_commit(self):
         def work(m):

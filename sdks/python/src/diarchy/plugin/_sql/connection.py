@@ -229,7 +229,8 @@ class Connection(sqlite3.Connection):
     _guard: Guard
 
     def cursor(self) -> Cursor:  # type: ignore[override]
-        cursor = Cursor(self)
+        # Python 3.11 keeps a weak reference to each cursor, and only this method drops the dead ones.
+        cursor = super().cursor(Cursor)
         cursor._guard, cursor.row_factory = self._guard, self._guard.row_factory
         return cursor
 
