@@ -39,7 +39,9 @@ type StateResult struct {
 	Passed  bool   `json:"passed,omitempty"`
 	Finding string `json:"finding,omitempty"`
 	// Err says why a part of the check was not completed.
-	Err  string        `json:"error,omitempty"`
+	Err string `json:"error,omitempty"`
+	// Busy is true if the replica took no part only because it was writing another state, such as a snapshot.
+	Busy bool          `json:"busy,omitempty"`
 	Took time.Duration `json:"took"`
 }
 

@@ -244,6 +244,7 @@ func (dv *divergenceDetector) captureFor(run *checkRun) error {
 		hold := dv.captures.tryReserve(forHash)
 		if hold == nil {
 			run.note(errors.New("another state was being written"))
+			run.found.Busy = true
 			return nil
 		}
 		release = func() {

@@ -532,6 +532,26 @@ func TestWhoIsNotChecked(t *testing.T) {
 	}
 }
 
+func TestRequestedCheckWaitsForAStateThatIsBeingWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, func(_ *rig, d *fakeDisk) { d.inMemory = true })
+		leader := c.trio[0]
+		for _, writer := range []*rig{leader, c.trio[2]} {
+			hold := writer.g.a.captures.tryReserve(forSnapshot)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			_, err := leader.g.CheckStates(ctx)
+			cancel()
+			if !errors.Is(err, engine.ErrDeadline) || !strings.Contains(err.Error(), "writing its state for a snapshot") {
+				t.Errorf("while the state is being written: %v", err)
+			}
+			time.AfterFunc(5*time.Second, hold.Release)
+			if got := leader.outcomes(); got != "agrees agrees agrees" {
+				t.Errorf("after the state was written: %s", got)
+			}
+		}
+	})
+}
+
 func TestMachineInMemoryIsComparedWhileItsCapturesAreShort_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCheckedTrio(t, func(_ *rig, d *fakeDisk) { d.inMemory = true })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/flow/stall"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/codec"
@@ -205,6 +206,12 @@ func (c *stateChecks) rebuild(ctx context.Context, g *Group, id engine.NodeID, w
 	log.Warn("the replica was not rebuilt", "err", err, "retry_in", c.rebuildPause)
 }
 
+// A requested check is repeated for members that were writing another state. A group under load may always have one.
+const (
+	checkAttemptsMax = 10
+	busyPollEvery    = 200 * time.Millisecond
+)
+
 // CheckStates, called on the leader, returns the verdict of a check that begins after the call (see service.Service.CheckStates).
 func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
 	if err := cmp.Or(g.MustLead(), g.barrier.awaitReadIndex(ctx), g.proposer.followLevel(ctx)); err != nil {
@@ -215,12 +222,29 @@ func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
 			"checks of states need feature level %d: finish the upgrade of the cluster", level.StateChecks)
 	}
 	g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
+	for attempt := 1; ; attempt++ {
+		p, err := g.checkOnce(ctx)
+		if err != nil {
+			return service.StateReport{}, err
+		}
+		if attempt == checkAttemptsMax || !p.IsWorthRepeating() {
+			return g.stateReport(p), nil
+		}
+		err = g.awaitWriters(ctx)
+		if err != nil {
+			return service.StateReport{}, err
+		}
+	}
+}
+
+// checkOnce returns what the leader knows after the verdict of a check that begins after the call.
+func (g *Group) checkOnce(ctx context.Context) (*digests.Panel, error) {
 	for after := g.a.progress.Position(); ; {
 		changed, s, v := g.changes.Wait(), g.consensus.status(), g.a.stateVerdict()
 		var err error
 		switch {
 		case v.Last.At > after:
-			return g.stateReport(&s), nil
+			return g.panel(&s), nil
 		case s.Role != engine.RoleLeader:
 			err = NotLeader(s)
 		case v.Open.At == 0:
@@ -229,19 +253,38 @@ func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
 			}
 		}
 		if err != nil && !errors.Is(err, engine.ErrMaybe) {
-			return service.StateReport{}, err
+			return nil, err
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return service.StateReport{}, engine.ErrDeadline.Because(
+			return nil, engine.ErrDeadline.Because(
 				"the check has no verdict yet, and goes on: see 'diarchy group status %s'", g.cfg.Identity.Name)
 		}
 	}
 }
 
-func (g *Group) stateReport(s *engine.Status) service.StateReport {
-	p := g.panel(s)
+// awaitWriters returns when the members have finished the states that they are writing now.
+func (g *Group) awaitWriters(ctx context.Context) error {
+	for began := time.Now(); ; {
+		waited := time.Since(began)
+		g.AskPeers(ctx)
+		s := g.consensus.status()
+		if s.Role != engine.RoleLeader {
+			return NotLeader(s)
+		}
+		writer := g.panel(&s).WritingFor(waited)
+		if writer == nil {
+			return nil
+		}
+		if !notify.Sleep(ctx, busyPollEvery) {
+			return engine.ErrDeadline.Because("the check waits for %s, which is writing its state for %s: try again later",
+				g.cfg.NameOf(writer.Node), writer.Capture.For)
+		}
+	}
+}
+
+func (g *Group) stateReport(p *digests.Panel) service.StateReport {
 	rep := service.StateReport{Number: p.Report.States.Last.Number}
 	for i := range p.Members {
 		r := &p.Members[i]

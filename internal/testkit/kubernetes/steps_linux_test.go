@@ -114,13 +114,9 @@ func (o *operator) checkData(outage bool) {
 	o.await(cli + "status")
 	for _, w := range o.load {
 		w.check(o, outage)
-		o.retry(func() error {
-			out, err := o.try(cli + "group check " + w.group)
-			if err != nil && !strings.Contains(out, "another state was being written") { // such as a snapshot
-				o.Fatalf("%v:\n%s", err, out)
-			}
-			return err
-		})
+		if out, err := o.try(cli + "group check " + w.group); err != nil {
+			o.Fatalf("%v:\n%s", err, out)
+		}
 	}
 }
 

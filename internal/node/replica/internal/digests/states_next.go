@@ -214,6 +214,25 @@ func (p *Panel) NextToRebuild() engine.NodeID {
 	return ""
 }
 
+// IsWorthRepeating reports whether the last check has found no fault, and has lacked a member that was only busy.
+func (p *Panel) IsWorthRepeating() bool {
+	v := &p.Report.States
+	isFaulty := func(r *service.ReplicaStatus) bool { return v.Standing(r.Node).Differs || v.Standing(r.Node).Damaged }
+	wasBusy := func(r *service.ReplicaStatus) bool { return r.States.Result.At == v.Last.At && r.States.Result.Busy }
+	return p.anyMember(wasBusy) && !p.anyMember(isFaulty)
+}
+
+// WritingFor returns a member that would miss a check, because it has been writing one state for at least the given time.
+// It returns nil if there is none.
+func (p *Panel) WritingFor(d time.Duration) *service.ReplicaStatus {
+	for i := range p.Members {
+		if r := &p.Members[i]; p.takesPart(r) && r.Capture.For != "" && r.Capture.Lasted >= d {
+			return r
+		}
+	}
+	return nil
+}
+
 // Outcome says what the last check has found of a member.
 func (p *Panel) Outcome(r *service.ReplicaStatus) (_ service.StateOutcome, detail string) {
 	v := &p.Report.States
