@@ -16,15 +16,16 @@ import (
 // function, which reads the snapshot to its end and builds a new state.
 
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
-// Until then this replica executes nothing: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
-// The JSON stays in memory until it is written, so set [Opened].SnapshotCopies to 1.
+// Until then this replica executes nothing. Long maps and slices are only copied by then, and are encoded while later
+// commands run, unless their elements contain an interface or a type with its own JSON methods, other than time.Time.
+// The copies and the JSON of the rest stay in memory until they are written, so set [Opened].SnapshotCopies to 1.
 // A value that JSON lacks, such as NaN, gives [ErrUnsavable]. So does a state that is nested more than 10,000 levels deep.
 //
 // The bytes are those of json.Marshal, except that a string keeps its invalid UTF-8, as the escapes \udc80 to \udcff.
 // Read them with [RestoreJSON]: json.Unmarshal would replace these.
 func SnapshotJSON(state any) (Snapshot, error) {
 	s := new(captured)
-	if err := exactjson.NewEncoder(s).Encode(state); err != nil {
+	if err := exactjson.Capture(s, state, s.postpone); err != nil {
 		return nil, fmt.Errorf("%w as JSON: %w", ErrUnsavable, err)
 	}
 	return s, nil
@@ -63,8 +64,20 @@ func RestoreGob[T any](r io.Reader) (T, error) {
 	return state, atEnd("gob", err)
 }
 
-// captured is a snapshot that is already encoded.
-type captured struct{ chunks [][]byte }
+// captured is a snapshot that is already encoded, except for its gaps.
+type captured struct {
+	chunks [][]byte // all but the last are full
+	size   int
+	gaps   []gap
+}
+
+// A gap is a part that is still to be encoded. It comes after so many bytes of the chunks.
+type gap struct {
+	at    int
+	write exactjson.Part
+}
+
+func (c *captured) postpone(p exactjson.Part) { c.gaps = append(c.gaps, gap{c.size, p}) }
 
 // capturedChunkBytes is a size that Go allocates without waste. The first chunk is only as large as it must be.
 const capturedChunkBytes = 32 << 10
@@ -81,17 +94,36 @@ func (c *captured) Write(data []byte) (int, error) {
 		n := min(len(rest), capturedChunkBytes-len(*last))
 		*last, rest = append(*last, rest[:n]...), rest[n:]
 	}
+	c.size += len(data)
 	return len(data), nil
 }
 
 func (c *captured) WriteTo(w io.Writer) (int64, error) {
-	out := counter{w: w}
-	for _, chunk := range c.chunks {
-		if _, err := out.Write(chunk); err != nil {
+	out, from := &counter{w: w}, 0
+	for _, g := range c.gaps {
+		err := c.writeRange(out, from, g.at)
+		if err == nil {
+			err = g.write(out)
+		}
+		if err != nil {
 			return out.n, err
 		}
+		from = g.at
 	}
-	return out.n, nil
+	err := c.writeRange(out, from, c.size)
+	return out.n, err
+}
+
+func (c *captured) writeRange(w io.Writer, from, to int) error {
+	for from < to {
+		rest := c.chunks[from/capturedChunkBytes][from%capturedChunkBytes:]
+		rest = rest[:min(len(rest), to-from)]
+		if _, err := w.Write(rest); err != nil {
+			return err
+		}
+		from += len(rest)
+	}
+	return nil
 }
 
 func (*captured) Release() {}

@@ -2,11 +2,13 @@ package fsm_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"iter"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -63,6 +65,23 @@ func TestSnapshotDoesNotFollowLaterChanges(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, people()) {
 			t.Errorf("%s: read %v, %v", name, got, err)
 		}
+	}
+}
+
+func TestLargeSnapshotHasTheBytesOfItsCapture(t *testing.T) {
+	// Long collections, which are encoded later, alternate with texts that end at many places of a chunk.
+	var state []any
+	for n := range 40 {
+		state = append(state, strings.Repeat("x", n*n*50), slices.Repeat([]int{n}, 200))
+	}
+	want, _ := json.Marshal(state)
+	s, err := fsm.SnapshotJSON(state)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(state[len(state)-1].([]int))
+	if got := written(t, s); !bytes.Equal(got, want) {
+		t.Errorf("it has %d bytes, and differs from the %d of json.Marshal", len(got), len(want))
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 // checkValues returns an error if the state behind a pointer would differ after a snapshot and a restore. Its type has
 // passed shapeOf.
 func checkValues(state reflect.Value) error {
-	w := walk{entered: map[uintptr]bool{}, opaque: map[reflect.Type]bool{}}
-	w.visit(state, field{})
+	w := walk{entered: map[uintptr]bool{}, routes: map[reflect.Type]*route{}}
+	w.visit(state, w.routeOf(state.Type()), field{})
 	if w.err != nil {
 		return w.err
 	}
@@ -39,8 +39,8 @@ func errShared(a, b field) error {
 // A walk visits every value of a state.
 type walk struct {
 	spans   []span
-	entered map[uintptr]bool      // the starts of the spans, so that a cycle ends
-	opaque  map[reflect.Type]bool // caches whether a type encodes itself
+	entered map[uintptr]bool // the starts of the spans, so that a cycle ends
+	routes  map[reflect.Type]*route
 	err     error
 }
 
@@ -63,45 +63,96 @@ func (f field) String() string {
 	return cmp.Or(f.of.Name(), "struct") + "." + f.of.Field(f.index).Name
 }
 
-func (w *walk) visit(v reflect.Value, in field) {
-	t := v.Type()
-	if w.isOpaque(t) {
-		if isTimers(t) {
-			for _, timer := range timerQueue(v).Seq2() {
-				timer = reflect.NewAt(timer.Type().Elem(), timer.UnsafePointer()) // or Interface would refuse its fields
-				w.visit(timer.Elem().FieldByName("Value"), in)
-			}
-		} else if t == timeType && v.CanInterface() {
-			w.visitTime(v.Interface().(time.Time), in)
-		}
-		return
+// A route is the way through the values of one type. It is nil if they have nothing to check.
+type route struct {
+	isTime, isTimers bool
+	key, elem        *route // of a pointer, map, slice or array; elem also of timers
+	fields           []*route
+}
+
+func (w *walk) routeOf(t reflect.Type) *route {
+	if r, known := w.routes[t]; known {
+		return r
 	}
-	switch v.Kind() {
+	r := &route{isTime: t == timeType, isTimers: isTimers(t)}
+	w.routes[t] = r // a type can contain itself, but only through a kind that has a route
+	switch kind := t.Kind(); {
+	case r.isTimers:
+		r.elem = w.routeOf(timerValueType(t))
+	case r.isTime:
+	case envelope.Marshals(reflect.PointerTo(t)):
+		r = nil
+	case kind == reflect.Struct:
+		for f := range t.Fields() {
+			r.fields = append(r.fields, w.routeOf(f.Type))
+		}
+	case kind == reflect.Map:
+		r.key, r.elem = w.routeOf(t.Key()), w.routeOf(t.Elem())
+	case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Array:
+		r.elem = w.routeOf(t.Elem())
+	case kind != reflect.Float32 && kind != reflect.Float64:
+		r = nil
+	}
+	w.routes[t] = r
+	return r
+}
+
+func (w *walk) visit(v reflect.Value, r *route, in field) {
+	switch {
+	case r == nil:
+	case r.isTime:
+		if v.CanInterface() {
+			t, _ := reflect.TypeAssert[time.Time](v)
+			w.visitTime(t, in)
+		}
+	case r.isTimers:
+		for _, timer := range timerQueue(v).Seq2() {
+			timer = reflect.NewAt(timer.Type().Elem(), timer.UnsafePointer()) // or Interface would refuse its fields
+			w.visit(timer.Elem().FieldByName("Value"), r.elem, in)
+		}
+	default:
+		w.visitByKind(v, r, in)
+	}
+}
+
+func (w *walk) visitByKind(v reflect.Value, r *route, in field) {
+	switch t := v.Type(); v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			w.visit(v.Field(i), field{t, i})
+		for i, each := range r.fields {
+			w.visit(v.Field(i), each, field{t, i})
 		}
 	case reflect.Pointer:
 		if w.enter(v, t.Elem().Size(), in) {
-			w.visit(v.Elem(), in)
+			w.visit(v.Elem(), r.elem, in)
 		}
 	case reflect.Map:
 		if w.enter(v, 1, in) {
-			for key, value := range v.Seq2() {
-				w.visit(key, in)
-				w.visit(value, in)
-			}
+			w.visitEntries(v, r, in)
 		}
 	case reflect.Slice:
 		if w.enter(v, uintptr(v.Len())*t.Elem().Size(), in) {
-			w.visitElements(v, in)
+			w.visitElements(v, r.elem, in)
 		}
 	case reflect.Array:
-		w.visitElements(v, in)
+		w.visitElements(v, r.elem, in)
 	case reflect.Float32, reflect.Float64:
 		if f := v.Float(); math.IsNaN(f) || math.IsInf(f, 0) {
 			w.err = fmt.Errorf("%s is %v, which a snapshot cannot hold", in, f)
 		}
+	}
+}
+
+func (w *walk) visitEntries(m reflect.Value, r *route, in field) {
+	if r.key == nil && r.elem == nil {
+		return
+	}
+	value := reflect.New(m.Type().Elem()).Elem()
+	for each := m.MapRange(); each.Next(); {
+		if r.key != nil {
+			w.visit(each.Key(), r.key, in)
+		}
+		value.SetIterValue(each)
+		w.visit(value, r.elem, in)
 	}
 }
 
@@ -112,12 +163,12 @@ func (w *walk) visitTime(t time.Time, in field) {
 	}
 }
 
-func (w *walk) visitElements(v reflect.Value, in field) {
-	if v.Type().Elem().Kind() == reflect.Uint8 {
+func (w *walk) visitElements(v reflect.Value, elem *route, in field) {
+	if elem == nil {
 		return
 	}
 	for i := range v.Len() {
-		w.visit(v.Index(i), in)
+		w.visit(v.Index(i), elem, in)
 	}
 }
 
@@ -131,13 +182,4 @@ func (w *walk) enter(v reflect.Value, bytes uintptr, in field) bool {
 	isNew := !w.entered[start]
 	w.entered[start] = true
 	return isNew
-}
-
-func (w *walk) isOpaque(t reflect.Type) bool {
-	is, known := w.opaque[t]
-	if !known {
-		is = envelope.Marshals(reflect.PointerTo(t))
-		w.opaque[t] = is
-	}
-	return is
 }

@@ -220,10 +220,14 @@ func (f *field) in(v reflect.Value) (reflect.Value, error) {
 	return v, nil
 }
 
-// blameField adds a field's name to an error about a value's type, unless that has one.
+// blameField adds a field's name to the path in an error about a value's type.
 func blameField(err error, owner reflect.Type, name string) error {
-	if misfit, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && misfit.Field == "" {
+	switch misfit, ok := errors.AsType[*json.UnmarshalTypeError](err); {
+	case !ok:
+	case misfit.Field == "":
 		misfit.Struct, misfit.Field = owner.Name(), name
+	default:
+		misfit.Field = name + "." + misfit.Field
 	}
 	return err
 }

@@ -8,5 +8,5 @@
 // among UTC, the host's zone and a new location, which == and AddDate tell apart.
 //
 // A type's own MarshalJSON and UnmarshalJSON are trusted, and so is encoding/json for the types of versions.go.
-// Read encode.go first, then decode.go, stream.go and times.go.
+// Read encode.go first, then copy.go, decode.go, stream.go and times.go.
 package exactjson

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const (
@@ -37,6 +38,8 @@ type Encoder struct {
 	w     io.Writer
 	buf   []byte
 	depth int // of open objects and arrays
+
+	postpone func(Part) // nil unless it captures
 }
 
 // NewEncoder returns an Encoder that writes to w.
@@ -45,7 +48,7 @@ func NewEncoder(w io.Writer) *Encoder { return &Encoder{w: w} }
 // Encode writes v, without a newline. After an error, it may have written a part.
 func (e *Encoder) Encode(v any) error {
 	e.buf, e.depth = e.buf[:0], 0
-	if err := e.value(reflect.ValueOf(v), false); err != nil {
+	if err := e.value(reflect.ValueOf(v), nil, false); err != nil {
 		return err
 	}
 	return e.flush()
@@ -57,8 +60,9 @@ func (e *Encoder) flush() error {
 	return err
 }
 
-// value follows pointers and interfaces, until it finds a marshaler or something else to write.
-func (e *Encoder) value(v reflect.Value, isQuoted bool) error {
+// value follows pointers and interfaces, until it finds a marshaler or something else to write. It looks up
+// the info if that is nil.
+func (e *Encoder) value(v reflect.Value, info *typeInfo, isQuoted bool) error {
 	if len(e.buf) >= chunkBytes {
 		if err := e.flush(); err != nil {
 			return err
@@ -70,13 +74,20 @@ func (e *Encoder) value(v reflect.Value, isQuoted bool) error {
 			e.buf = append(e.buf, "null"...)
 			return nil
 		}
-		switch info := infoOf(v.Type()); {
+		if info == nil {
+			info = infoOf(v.Type())
+		}
+		switch {
+		case info.isTime:
+			return e.time(v)
 		case info.addrMarshaler != noMethod && v.CanAddr():
 			return e.marshaler(v.Addr().Interface(), info.addrMarshaler)
 		case info.marshaler != noMethod:
 			return e.marshaler(v.Interface(), info.marshaler)
+		case v.Kind() == reflect.Pointer:
+			v, info = v.Elem(), info.elem()
 		case refers:
-			v = v.Elem()
+			v, info = v.Elem(), nil
 		case isQuoted:
 			return e.quoted(v, info)
 		default:
@@ -102,16 +113,43 @@ func (e *Encoder) byKind(v reflect.Value, info *typeInfo) error {
 		return e.structure(v, info.fields)
 	case (kind == reflect.Map || kind == reflect.Slice) && v.IsNil():
 		e.buf = append(e.buf, "null"...)
-	case kind == reflect.Map:
-		return e.mapping(v)
-	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 && infoOf(v.Type().Elem()).addrMarshaler == noMethod:
+	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 && info.elem().addrMarshaler == noMethod:
 		e.buf = append(base64.StdEncoding.AppendEncode(append(e.buf, '"'), v.Bytes()), '"')
-	case kind == reflect.Slice, kind == reflect.Array:
-		return e.list(v)
+	case kind == reflect.Map, kind == reflect.Slice:
+		return e.collection(v, info)
+	case kind == reflect.Array:
+		return e.list(v, info.elem())
 	default:
 		return e.delegate(v.Interface())
 	}
 	return nil
+}
+
+func (e *Encoder) time(v reflect.Value) error {
+	t, _ := reflect.TypeAssert[time.Time](v)
+	b, err := t.AppendText(append(e.buf, '"'))
+	if err != nil {
+		return e.delegate(t) // for its error
+	}
+	e.buf = append(b, '"')
+	return nil
+}
+
+// collection writes a map or a slice.
+func (e *Encoder) collection(v reflect.Value, info *typeInfo) error {
+	if postpone := e.postpone; postpone != nil && isWorthCopying(v, info) && e.depth+copyDepthMax < depthMax {
+		if part := copyOf(v, info); part != nil {
+			err := e.flush()
+			postpone(part)
+			return err
+		}
+		e.postpone = nil // or each collection on the way to the obstacle would be copied in vain
+		defer func() { e.postpone = postpone }()
+	}
+	if v.Kind() == reflect.Map {
+		return e.mapping(v, info)
+	}
+	return e.list(v, info.elem())
 }
 
 // hasNoExponent is true well within the range in which json.Marshal writes none.
@@ -165,8 +203,8 @@ func (e *Encoder) open(bracket byte) error {
 }
 
 // member writes a value and a comma.
-func (e *Encoder) member(v reflect.Value, isQuoted bool) error {
-	err := e.value(v, isQuoted)
+func (e *Encoder) member(v reflect.Value, info *typeInfo, isQuoted bool) error {
+	err := e.value(v, info, isQuoted)
 	e.buf = append(e.buf, ',')
 	return err
 }
@@ -177,12 +215,12 @@ func (e *Encoder) close(bracket byte) {
 	e.depth--
 }
 
-func (e *Encoder) list(v reflect.Value) error {
+func (e *Encoder) list(v reflect.Value, elem *typeInfo) error {
 	if err := e.open('['); err != nil {
 		return err
 	}
 	for i := range v.Len() {
-		if err := e.member(v.Index(i), false); err != nil {
+		if err := e.member(v.Index(i), elem, false); err != nil {
 			return err
 		}
 	}
@@ -197,11 +235,11 @@ func (e *Encoder) structure(v reflect.Value, fields []field) error {
 	for i := range fields {
 		f := &fields[i]
 		value, behindNil := v.FieldByIndexErr(f.index)
-		if behindNil != nil || f.omitEmpty && isEmpty(value) || f.omitZero && isZero(value) {
+		if behindNil != nil || f.omitEmpty && isEmpty(value) || f.omitZero && isZero(value, f.zeroBy) {
 			continue
 		}
 		e.buf = append(e.buf, f.label...)
-		if err := e.member(value, f.isQuoted); err != nil {
+		if err := e.member(value, f.info(), f.isQuoted); err != nil {
 			return err
 		}
 	}
@@ -219,15 +257,17 @@ func isEmpty(v reflect.Value) bool {
 	return isScalar(v.Kind()) && v.IsZero()
 }
 
-func isZero(v reflect.Value) bool {
-	type zeroer interface{ IsZero() bool }
-	switch zeroerType := reflect.TypeFor[zeroer](); {
-	case v.Type().Implements(zeroerType):
+func isZero(v reflect.Value, by zeroTest) bool {
+	switch {
+	case v.Type() == timeType:
+		t, _ := reflect.TypeAssert[time.Time](v) // this does not allocate
+		return t.IsZero()
+	case by == zeroByMethod:
 		if v.Kind() == reflect.Interface {
 			v = v.Elem()
 		}
 		return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() || v.Interface().(zeroer).IsZero()
-	case reflect.PointerTo(v.Type()).Implements(zeroerType):
+	case by == zeroByAddrMethod:
 		return addressable(v).Addr().Interface().(zeroer).IsZero()
 	}
 	return v.IsZero()
@@ -243,46 +283,42 @@ func addressable(v reflect.Value) reflect.Value {
 	return copied
 }
 
-func (e *Encoder) mapping(v reflect.Value) error {
-	if v.Len() == 0 {
+func (e *Encoder) mapping(v reflect.Value, info *typeInfo) error {
+	if v.Len() == 0 && !info.hasPlainKeys {
 		return e.delegate(v.Interface()) // it checks the type of the keys
 	}
 	if err := e.open('{'); err != nil {
 		return err
 	}
-	write := e.entriesByName
-	if key := v.Type().Key(); key.Kind() != reflect.String && key.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		write = e.entriesByCopy
+	write := e.entriesByCopy
+	if info.hasPlainKeys {
+		write = e.entriesByName
 	}
-	if err := write(v); err != nil {
+	if err := write(v, info.elem()); err != nil {
 		return err
 	}
 	e.close('}')
 	return nil
 }
 
-func (e *Encoder) entry(name string, value reflect.Value) error {
+func (e *Encoder) entry(name string, value reflect.Value, info *typeInfo) error {
 	e.buf = append(appendString(e.buf, name), ':')
-	return e.member(value, false)
+	return e.member(value, info, false)
 }
 
 // entriesByName sorts only the names, and looks the values up, because one map is often most of a state.
-func (e *Encoder) entriesByName(m reflect.Value) error {
+func (e *Encoder) entriesByName(m reflect.Value, elem *typeInfo) error {
 	names, key := make([]string, 0, m.Len()), reflect.New(m.Type().Key()).Elem()
 	for each := m.MapRange(); each.Next(); {
 		key.SetIterKey(each)
-		name, err := nameOf(key)
-		if err != nil {
-			return err
-		}
-		names = append(names, name)
+		names = append(names, plainName(key))
 	}
 	slices.Sort(names)
 	for _, name := range names {
 		if err := setKey(key, name); err != nil {
 			return err
 		}
-		if err := e.entry(name, m.MapIndex(key)); err != nil {
+		if err := e.entry(name, m.MapIndex(key), elem); err != nil {
 			return err
 		}
 	}
@@ -290,7 +326,7 @@ func (e *Encoder) entriesByName(m reflect.Value) error {
 }
 
 // entriesByCopy is for keys with MarshalText, whose names need not lead back to them.
-func (e *Encoder) entriesByCopy(m reflect.Value) error {
+func (e *Encoder) entriesByCopy(m reflect.Value, elem *typeInfo) error {
 	type entry struct {
 		name  string
 		value reflect.Value
@@ -307,26 +343,30 @@ func (e *Encoder) entriesByCopy(m reflect.Value) error {
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
 	for i, each := range entries {
 		entries[i] = entry{} // its memory is free for the JSON
-		if err := e.entry(each.name, each.value); err != nil {
+		if err := e.entry(each.name, each.value, elem); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// nameOf is for the keys that are not plain.
 func nameOf(key reflect.Value) (string, error) {
-	switch kind := key.Kind(); {
-	case kind == reflect.String:
-		return key.String(), nil
-	case key.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()):
-		if (kind == reflect.Pointer || kind == reflect.Interface) && key.IsNil() {
-			return "", nil
-		}
-		return textOf(key.Interface().(encoding.TextMarshaler))
-	case key.CanInt():
-		return strconv.FormatInt(key.Int(), 10), nil
-	case key.CanUint():
-		return strconv.FormatUint(key.Uint(), 10), nil
+	if !key.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		return "", fmt.Errorf("JSON has no keys of type %s", key.Type())
 	}
-	return "", fmt.Errorf("JSON has no keys of type %s", key.Type())
+	if (key.Kind() == reflect.Pointer || key.Kind() == reflect.Interface) && key.IsNil() {
+		return "", nil
+	}
+	return textOf(key.Interface().(encoding.TextMarshaler))
+}
+
+func plainName(key reflect.Value) string {
+	switch {
+	case key.CanInt():
+		return strconv.FormatInt(key.Int(), 10)
+	case key.CanUint():
+		return strconv.FormatUint(key.Uint(), 10)
+	}
+	return key.String()
 }

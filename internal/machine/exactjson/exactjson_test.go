@@ -251,7 +251,11 @@ func TestTimesHaveOneLocationForEachOffset(t *testing.T) {
 			if exactjson.Unmarshal(data, &restored) != nil || json.Unmarshal(data, &sent) != nil || exactjson.FinishCommand(data, &sent) != nil {
 				t.Fatalf("cannot read %s", data)
 			}
-			for _, v := range []times{restored, sent} {
+			var streamed times
+			if err := exactjson.Decode(bytes.NewReader(data), &streamed); err != nil {
+				t.Fatal(err)
+			}
+			for _, v := range []times{restored, sent, streamed} {
 				for _, each := range []time.Time{v.At, v.Nested["a"][0].At, *v.List[0], time.Time(v.Day), v.Ring.At} {
 					distinct[each] = true
 				}
@@ -273,6 +277,7 @@ func BenchmarkState(b *testing.B) {
 	for name, run := range map[string]func() error{
 		"write/standard": func() error { _, err := json.Marshal(state); return err },
 		"write/exact":    func() error { return exactjson.NewEncoder(io.Discard).Encode(state) },
+		"write/capture":  func() error { return exactjson.Capture(io.Discard, state, func(exactjson.Part) {}) },
 		"read/standard":  func() error { return json.Unmarshal(text, new(map[string]account)) },
 		"read/exact":     func() error { return exactjson.Unmarshal(text, new(map[string]account)) },
 		"read/stream":    func() error { return exactjson.Decode(bytes.NewReader(text), new(map[string]account)) },

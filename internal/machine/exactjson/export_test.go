@@ -1,3 +1,5 @@
 package exactjson
 
 var DecodeInChunks = decodeInChunks
+
+const PartLenMin = partLenMin

@@ -1,6 +1,7 @@
 package exactjson
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -17,21 +18,22 @@ func Decode[T any](r io.Reader, into *T) error { return decodeInChunks(r, into, 
 
 func decodeInChunks(r io.Reader, into any, chunk int) error {
 	s := &stream{r: r, chunk: chunk}
-	err := s.value(reflect.ValueOf(into).Elem())
+	v := reflect.ValueOf(into).Elem()
+	err := s.value(v, infoOf(v.Type()))
 	if err == nil && s.skipSpace() {
 		err = errors.New("there is more data after its end")
 	}
 	if s.err != nil && s.err != io.EOF {
 		return fmt.Errorf("%w: %w", ErrRead, s.err)
 	}
-	if err == nil {
+	if err == nil && s.hasForeignTimes {
 		CanonicalizeTimes(into)
 	}
 	return err
 }
 
-// A stream splits long objects and arrays into their members, and checks the punctuation between those. The function
-// unmarshal validates and decodes each piece.
+// A stream splits objects and arrays into their members, and checks the punctuation between those. The functions
+// setScalar and unmarshal validate and decode each piece.
 type stream struct {
 	r     io.Reader
 	err   error // of r
@@ -39,6 +41,8 @@ type stream struct {
 	buf   []byte
 	rest  []byte // the part of buf that is read and not yet used
 	depth int
+
+	hasForeignTimes bool // unmarshal may have decoded a time, whose location is not yet canonical
 }
 
 // fill adds to rest, and reports whether there was more. It overwrites the bytes that were used.
@@ -83,63 +87,73 @@ func (s *stream) expect(c byte) error {
 }
 
 // take returns the text up to the punctuation after the next value. It is not validated, and lasts until the next read.
-// With onlyShort, it takes nothing if that is longer than a chunk.
-func (s *stream) take(onlyShort bool) (text []byte, ok bool) {
-	n, open, inString, isEscaped := 0, 0, false, false
+func (s *stream) take() (text []byte) {
+	n, open := 0, 0
 scan:
 	for ; n < len(s.rest) || s.fill(); n++ {
-		switch c := s.rest[n]; {
-		case onlyShort && n > s.chunk:
-			return nil, false
-		case isEscaped:
-			isEscaped = false
-		case c == '"':
-			inString = !inString
-		case inString:
-			isEscaped = c == '\\'
-		case c == '{' || c == '[':
+		switch s.rest[n] {
+		case '"':
+			n = s.closingQuote(n + 1)
+		case '{', '[':
 			open++
-		case open == 0 && (c == ',' || c == ':' || c == '}' || c == ']'):
-			break scan
-		case c == '}' || c == ']':
+		case '}', ']':
+			if open == 0 {
+				break scan
+			}
 			open--
+		case ',', ':':
+			if open == 0 {
+				break scan
+			}
 		}
 	}
 	text, s.rest = s.rest[:n:n], s.rest[n:]
-	return text, true
+	return text
 }
 
-// canSplit reports whether the next value can be decoded into a type member by member.
-func (s *stream) canSplit(t reflect.Type) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
+// closingQuote returns the place in rest of the quote that ends a string, or of the last byte if the string is cut short.
+func (s *stream) closingQuote(from int) int {
+	for n := from; n < len(s.rest) || s.fill(); {
+		i := bytes.IndexByte(s.rest[n:], '"')
+		if i < 0 {
+			n = len(s.rest)
+			continue
+		}
+		n += i
+		backslashes := 0
+		for s.rest[n-1-backslashes] == '\\' { // at the latest, the opening quote ends this
+			backslashes++
+		}
+		if backslashes%2 == 0 {
+			return n
+		}
+		n++
 	}
-	switch t.Kind() {
-	case reflect.Struct, reflect.Map:
-		return s.isAt('{') && infoOf(t).unmarshaler == noMethod
-	case reflect.Slice, reflect.Array:
-		return s.isAt('[') && infoOf(t).unmarshaler == noMethod
-	}
-	return false
+	return len(s.rest) - 1
 }
 
-func (s *stream) value(v reflect.Value) error {
-	if text, ok := s.take(s.canSplit(v.Type())); ok {
-		return unmarshal(text, v)
+// value decodes into an addressable v.
+func (s *stream) value(v reflect.Value, info *typeInfo) error {
+	if !s.skipSpace() {
+		return io.ErrUnexpectedEOF
 	}
-	return s.split(v)
-}
-
-func (s *stream) split(v reflect.Value) error {
-	switch v.Kind() {
-	case reflect.Pointer:
-		return s.split(allocated(v))
-	case reflect.Struct:
-		return s.members('}', func() error { return s.field(v) })
-	case reflect.Map:
-		return s.mapping(v)
+	switch next, kind := s.rest[0], v.Kind(); {
+	case info.unmarshaler != noMethod:
+	case kind == reflect.Pointer && next != 'n' && v.Type().Name() == "" && v.Type().Elem().Kind() != reflect.Pointer:
+		return s.value(allocated(v), info.elem())
+	case kind == reflect.Struct && next == '{':
+		return s.structure(v, info.fields)
+	case kind == reflect.Map && next == '{':
+		return s.mapping(v, info.elem())
+	case (kind == reflect.Slice || kind == reflect.Array) && next == '[':
+		return s.list(v, info.elem())
 	}
-	return s.list(v)
+	text := s.take()
+	if setScalar(v, info, text) {
+		return nil
+	}
+	s.hasForeignTimes = s.hasForeignTimes || info.hasTimes
+	return unmarshal(text, v)
 }
 
 // members reads an object or an array, from its opening bracket on. The function must read one member.
@@ -167,64 +181,89 @@ func (s *stream) name() ([]byte, error) {
 	if !s.isAt('"') {
 		return nil, s.expect('"')
 	}
-	text, _ := s.take(false)
-	if err := validate(text); err != nil {
-		return nil, err
+	text := s.take()
+	if !isVerbatim(text) {
+		if err := validate(text); err != nil {
+			return nil, err
+		}
+		text = bytes.TrimRight(text, " \t\r\n")
 	}
 	return text, s.expect(':') // take has read it, so this overwrites nothing
 }
 
-func (s *stream) field(v reflect.Value) error {
-	label, err := s.name()
-	if err != nil {
-		return err
-	}
-	name, object := (&decoder{rest: label}).text(), slices.Concat([]byte("{"), label, []byte(":"))
-	f := fieldNamed(infoOf(v.Type()).fields, name)
-	var target reflect.Value
-	if f != nil {
-		if target, err = f.in(v); err != nil {
-			return err
-		}
-	}
-	if target.CanSet() && !f.isQuoted {
-		return blameField(s.value(target), v.Type(), name)
-	}
-	text, _ := s.take(false)
-	return unmarshal(slices.Concat(object, text, []byte("}")), v)
-}
-
-func (s *stream) mapping(m reflect.Value) error {
-	if m.IsNil() {
-		m.Set(reflect.MakeMap(m.Type()))
-	}
-	key, value := reflect.New(m.Type().Key()).Elem(), reflect.New(m.Type().Elem()).Elem()
+func (s *stream) structure(v reflect.Value, fields []field) error {
+	expected := fields // an Encoder writes them in this order
 	return s.members('}', func() error {
-		key.SetZero()
-		value.SetZero()
+		s.skipSpace()
+		for i := range expected {
+			if f := &expected[i]; bytes.HasPrefix(s.rest, f.label) {
+				s.rest, expected = s.rest[len(f.label):], expected[i+1:]
+				return s.field(v, f)
+			}
+		}
 		label, err := s.name()
 		if err != nil {
 			return err
 		}
-		if err := (&decoder{rest: label, keepsBytes: true}).key(key); err != nil {
+		if f := fieldNamed(fields, string(unquote(label))); f != nil {
+			return s.field(v, f)
+		}
+		return validate(s.take())
+	})
+}
+
+// field reads the value of a struct's field.
+func (s *stream) field(v reflect.Value, f *field) error {
+	target, err := f.in(v)
+	if err != nil {
+		return err
+	}
+	if target.CanSet() && !f.isQuoted {
+		return blameField(s.value(target, f.info()), v.Type(), f.name)
+	}
+	s.hasForeignTimes = s.hasForeignTimes || f.info().hasTimes
+	return unmarshal(slices.Concat([]byte("{"), f.label, s.take(), []byte("}")), v)
+}
+
+func (s *stream) mapping(m reflect.Value, elem *typeInfo) error {
+	if m.IsNil() {
+		m.Set(reflect.MakeMap(m.Type()))
+	}
+	key, value := reflect.New(m.Type().Key()).Elem(), reflect.New(m.Type().Elem()).Elem()
+	keyInfo := infoOf(key.Type())
+	return s.members('}', func() error {
+		value.SetZero()
+		if err := s.key(key, keyInfo); err != nil {
 			return err
 		}
-		if err := s.value(value); err != nil {
+		if err := s.value(value, elem); err != nil {
 			return err
 		}
-		new(timeWalk).visit(key, 0)
 		m.SetMapIndex(key, value)
 		return nil
 	})
 }
 
-func (s *stream) list(v reflect.Value) error {
+func (s *stream) key(key reflect.Value, info *typeInfo) error {
+	label, err := s.name()
+	if err != nil {
+		return err
+	}
+	if info.unmarshaler == noMethod {
+		return setKey(key, string(unquote(label)))
+	}
+	key.SetZero()
+	err = (&decoder{rest: label, keepsBytes: true}).key(key)
+	new(timeWalk).visit(key, 0)
+	return err
+}
+
+func (s *stream) list(v reflect.Value, elem *typeInfo) error {
 	next := elementsOf(v)
 	return s.members(']', func() error {
 		if element := next(); element.IsValid() {
-			return s.value(element)
+			return s.value(element, elem)
 		}
-		text, _ := s.take(false)
-		return validate(text)
+		return validate(s.take())
 	})
 }

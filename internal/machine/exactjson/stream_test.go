@@ -1,6 +1,7 @@
 package exactjson_test
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"reflect"
@@ -12,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
-// streamsAlike compares Decode with Unmarshal. Small chunks make it split every object and array.
+// streamsAlike compares Decode with Unmarshal. Small chunks cut its input at every place.
 func streamsAlike[T any](t failer, text string) {
 	var want T
 	wantErr := exactjson.Unmarshal([]byte(text), &want)
@@ -67,5 +68,41 @@ func TestLargeValueIsReadInChunks(t *testing.T) {
 	r := &widest{Reader: strings.NewReader(string(text))}
 	if err := exactjson.Decode(r, &got); err != nil || !reflect.DeepEqual(got, want) || r.bytes > len(text)/8 {
 		t.Errorf("it read up to %d of %d bytes at once: %v", r.bytes, len(text), err)
+	}
+}
+
+// scalarsAlike reads a text as each type that has a shortcut.
+func scalarsAlike(t failer, text string) {
+	streamsAlike[int8](t, text)
+	streamsAlike[int64](t, text)
+	streamsAlike[*uint16](t, text)
+	streamsAlike[float32](t, text)
+	streamsAlike[float64](t, text)
+	streamsAlike[bool](t, text)
+	streamsAlike[string](t, text)
+	streamsAlike[json.Number](t, text)
+	streamsAlike[[]byte](t, text)
+	streamsAlike[**string](t, text)
+	streamsAlike[*time.Time](t, text)
+	streamsAlike[map[string]label](t, "{"+text+":"+text+"}")
+	streamsAlike[map[int8]time.Time](t, "{"+text+":null}")
+}
+
+func FuzzScalars(f *testing.F) {
+	for _, seed := range strings.Split(`0|-0|-|+1|01|-01|1_0|127|128|-128|-129|65536|9223372036854775808|1.|.5|1.5|1e39|1E+2|1e400|0x10|Inf|NaN|1 | 1|1 1||`+
+		`true|false|True|null|nul|nulll|""|"|"a|"a"b"|"a" |"é"|"\u00e9"|"\\"|"\\\""|"\"|"7"|"YQ=="|"YQ"|"YR=="|"Y\nQ=="|[1]|{}|`+
+		`"2030-01-05T09:00:00Z"|"2030-01-05T09:00:00.5+01:00"|"2030-01-05T09:00:00+00:00"|"2030-13-05T09:00:00Z"|"\t"`+"|\"\xff\"|\"\t\"|\"YQ\n==\"", "|") {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) { scalarsAlike(t, text) })
+}
+
+func TestStreamNamesTheFieldThatDoesNotFit(t *testing.T) {
+	var state struct {
+		Accounts map[string]account `json:"accounts"`
+	}
+	err := exactjson.Decode(strings.NewReader(`{"accounts":{"a":{"Cents":"7"}}}`), &state)
+	if err == nil || !strings.Contains(err.Error(), "accounts.Cents of type int") {
+		t.Error(err)
 	}
 }

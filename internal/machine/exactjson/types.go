@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 )
 
@@ -19,6 +20,13 @@ type typeInfo struct {
 	fields []field // of a struct, in the order of its JSON
 	// hasTimes: a value can contain a time.Time. hasTimeKeys: a key of one of its maps can.
 	hasTimes, hasTimeKeys bool
+
+	isTime       bool // it is time.Time itself
+	hasPlainKeys bool // it is a map by strings or integers, whose names need no method to be written
+
+	// These are found at their first use, because a type can contain itself.
+	elem    func() *typeInfo // of a pointer, slice, array or map
+	isPlain func() bool      // see Capture
 }
 
 type method uint8
@@ -41,6 +49,13 @@ func infoOf(t reflect.Type) *typeInfo {
 		unmarshaler:   methodOf[json.Unmarshaler, encoding.TextUnmarshaler](reflect.PointerTo(t)),
 		hasTimes:      contains(t, mayBeTime),
 		hasTimeKeys:   contains(t, isMapByTime),
+		isTime:        t == timeType,
+		hasPlainKeys:  t.Kind() == reflect.Map && isPlainKey(t.Key()),
+		elem:          sync.OnceValue(func() *typeInfo { return infoOf(t.Elem()) }),
+		isPlain:       sync.OnceValue(func() bool { return isPlainData(t, map[reflect.Type]bool{}) }),
+	}
+	if t == reflect.PointerTo(timeType) {
+		info.marshaler = noMethod // it has only those of the time
 	}
 	if t.Kind() == reflect.Struct {
 		info.fields = fieldsOf(t)
@@ -50,6 +65,11 @@ func infoOf(t reflect.Type) *typeInfo {
 	}
 	typeInfos.Store(t, info)
 	return info
+}
+
+func isPlainKey(t reflect.Type) bool {
+	isInteger := t.Kind() >= reflect.Int && t.Kind() <= reflect.Uintptr
+	return t.Kind() == reflect.String || isInteger && !t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
 func methodOf[JSON, Text any](t reflect.Type) method {
@@ -67,10 +87,35 @@ type field struct {
 	name  string
 	label []byte // the quoted name and a colon
 	index []int  // longer than 1 for a field of an embedded struct
+	typ   reflect.Type
+	info  func() *typeInfo
 
 	isNamedByTag        bool
 	omitEmpty, omitZero bool
 	isQuoted            bool // by the option "string"
+	isInert             bool
+	zeroBy              zeroTest
+}
+
+// A zeroTest is how the option omitzero judges a value.
+type zeroTest uint8
+
+const (
+	zeroByValue zeroTest = iota
+	zeroByMethod
+	zeroByAddrMethod
+)
+
+type zeroer interface{ IsZero() bool }
+
+func zeroTestOf(t reflect.Type) zeroTest {
+	switch zeroerType := reflect.TypeFor[zeroer](); {
+	case t.Implements(zeroerType):
+		return zeroByMethod
+	case reflect.PointerTo(t).Implements(zeroerType):
+		return zeroByAddrMethod
+	}
+	return zeroByValue
 }
 
 // fieldsOf follows the documentation of json.Marshal. Of the fields with one name, the least nested wins, and among those
@@ -123,6 +168,8 @@ func candidates(t reflect.Type, index []int, entered map[embedding]bool) (all []
 			name: name, label: append(appendString(nil, name), ':'), index: path, isNamedByTag: tagged != "",
 			omitEmpty: slices.Contains(options, "omitempty"), omitZero: slices.Contains(options, "omitzero"),
 			isQuoted: slices.Contains(options, "string") && isScalar(target.Kind()),
+			typ:      f.Type, info: sync.OnceValue(func() *typeInfo { return infoOf(f.Type) }),
+			isInert: isInert(f.Type), zeroBy: zeroTestOf(f.Type),
 		})
 	}
 	return all
@@ -149,4 +196,4 @@ func isScalar(k reflect.Kind) bool {
 	return k >= reflect.Bool && k <= reflect.Float64 || k == reflect.String
 }
 
-var numberType = reflect.TypeFor[json.Number]()
+var numberType, timeType = reflect.TypeFor[json.Number](), reflect.TypeFor[time.Time]()
