@@ -176,11 +176,19 @@ def inside(name: object, convert: Converter, value: Any, seen: Seen) -> Any:
     try:
         return convert(value, seen)
     except Misfit as misfit:
-        if isinstance(seen, Lenient):
-            with contextlib.suppress(TypeError):
-                return _as_it_is(value)
-        misfit.path = f".{name!s:.60}{misfit.path}"
-        raise
+        return _excused(name, misfit, value, seen)
+
+
+def _excused(name: object, misfit: Misfit, value: Any, seen: Seen) -> Any:
+    """Raises the misfit again, with a longer path, unless the value may be written as it is.
+
+    The loops over a state call this themselves: a call of `inside` for each value would take a fifth of their time.
+    """
+    if isinstance(seen, Lenient):
+        with contextlib.suppress(TypeError):
+            return _as_it_is(value)
+    misfit.path = f".{name!s:.60}{misfit.path}"
+    raise misfit
 
 
 class Lenient(set[int]):
@@ -229,13 +237,13 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
     if kind in (list, deque, tuple) and args:
         return _sequence(kind, [converter(each, records) for each in args if each is not ...], kind is tuple and ... not in args)
     if kind is dict and args:
-        return _mapping(_key(args[0]), converter(args[1], records))
+        return _mapping(key(args[0]), converter(args[1], records))
     if hasattr(kind, "__required_keys__"):
         return records.get(kind) or _typed_dict(kind, records)
     if isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields"):
         return records.get(kind) or _named_tuple(kind, records)
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
-        return records.get(kind) or record(kind, records)
+        return records.get(kind) or record(kind, records, {})
     if kind in (set, frozenset):
         raise TypeError(f"{hint} has another order after a restore: use a dict, which keeps its order")
     if kind is Timers:
@@ -273,11 +281,16 @@ def _expect(value: Any, kind: type, name: str, seen: Seen) -> None:
         raise Misfit(f"expected {name}" if seen is None else f"is a {type(value).__name__}, but is declared as {kind.__name__}")
 
 
-def _once(value: object, seen: Seen) -> None:
+def once(value: object, seen: Seen) -> None:
     if seen is not None:
         if id(value) in seen:
             raise Misfit("is in the state twice, and would be two objects after a restore: keep a key or a copy here")
         seen.add(id(value))
+
+
+def is_scalar(kind: Any) -> bool:
+    """Whether a type's JSON is never an array or an object. Its values cannot change."""
+    return kind in _SCALARS or kind in _TEXTS
 
 
 def _scalar(kind: type) -> Converter:
@@ -293,7 +306,10 @@ def _text(kind: type) -> Converter:
     read, write = _TEXTS[kind]
 
     def convert(value: Any, seen: Seen) -> Any:
-        _expect(value, str if seen is None else kind, "a string", seen)
+        if type(value) is not (str if seen is None else kind):
+            _expect(value, str if seen is None else kind, "a string", seen)
+        if seen is not None and kind is datetime and value.tzinfo is UTC:
+            return write(value)  # it can always be read
         if seen is not None and kind is datetime and not isinstance(value.tzinfo or UTC, type(UTC)):
             raise Misfit("would lose the rules of its time zone in a restore: keep it in UTC")
         text = value if seen is None else write(value)
@@ -349,29 +365,42 @@ def _flags(kind: type[enum.Flag]) -> Converter:
     return convert
 
 
-def _sequence(kind: type, elements: list[Converter], fixed: bool) -> Converter:
+def _sequence(kind: type, converters: list[Converter], fixed: bool) -> Converter:
     def convert(value: Any, seen: Seen) -> Any:
         _expect(value, list if seen is None else kind, "an array", seen)
-        if fixed and len(value) != len(elements):
-            raise Misfit(f"expected {len(elements)} elements")
+        if fixed and len(value) != len(converters):
+            raise Misfit(f"expected {len(converters)} elements")
         if getattr(value, "maxlen", None) is not None:
             raise Misfit("would lose its maxlen in a restore: remove old elements yourself")
         if kind is not tuple:
-            _once(value, seen)
-        result = [inside(i, elements[i if fixed else 0], each, seen) for i, each in enumerate(value)]
+            once(value, seen)
+        if fixed:
+            result = [inside(i, converters[i], each, seen) for i, each in enumerate(value)]
+        else:
+            result = elements(converters[0], enumerate(value), seen)
         return kind(result) if seen is None else result
 
     return convert
 
 
-def _key(hint: Any) -> Converter:
+def elements(convert: Converter, numbered: Iterable[tuple[int, Any]], seen: Seen) -> list[Any]:
+    result = []
+    for i, each in numbered:
+        try:
+            result.append(convert(each, seen))
+        except Misfit as misfit:
+            result.append(_excused(i, misfit, each, seen))
+    return result
+
+
+def key(hint: Any) -> Converter:
     """The keys of JSON are strings, so an integer is read from its digits."""
     if isinstance(hint, typing.NewType):
-        return _key(hint.__supertype__)
+        return key(hint.__supertype__)
     if hint in (UUID, date):
         return _text(hint)
     if isinstance(hint, type) and issubclass(hint, enum.Flag):
-        digits, flags = _key(int), _flags(hint)
+        digits, flags = key(int), _flags(hint)
         return lambda name, seen: flags(digits(name, None), None) if seen is None else flags(name, seen)
     if isinstance(hint, type) and issubclass(hint, enum.Enum) and {type(each.value) for each in hint} in ({str}, {int}):
         return _choice([(str(each.value), each) for each in hint])
@@ -379,6 +408,8 @@ def _key(hint: Any) -> Converter:
         raise TypeError(f"{hint} is no key in JSON: use str, int, UUID, date, or an enum of strings or of integers")
 
     def convert(name: Any, seen: Seen) -> Any:
+        if type(name) is str is hint:
+            return name
         _expect(name, str if seen is None else hint, "a string", seen)
         try:
             return hint(name)
@@ -388,13 +419,27 @@ def _key(hint: Any) -> Converter:
     return convert
 
 
-def _mapping(key: Converter, values: Converter) -> Converter:
+def _mapping(keys: Converter, values: Converter) -> Converter:
     def convert(value: Any, seen: Seen) -> Any:
         _expect(value, dict, "an object", seen)
-        _once(value, seen)
-        return {inside(name, key, name, seen): inside(name, values, each, seen) for name, each in value.items()}
+        once(value, seen)
+        return entries(keys, values, value.items(), seen)
 
     return convert
+
+
+def entries(keys: Converter, values: Converter, pairs: Iterable[tuple[Any, Any]], seen: Seen) -> dict[Any, Any]:
+    result = {}
+    for name, each in pairs:
+        try:
+            converted = keys(name, seen)
+        except Misfit as misfit:
+            converted = _excused(name, misfit, name, seen)
+        try:
+            result[converted] = values(each, seen)
+        except Misfit as misfit:
+            result[converted] = _excused(name, misfit, each, seen)
+    return result
 
 
 def _tag(hint: Any) -> str:
@@ -453,7 +498,7 @@ def _typed_dict(kind: Any, records: dict[type, Converter]) -> Converter:
 
     def convert(value: Any, seen: Seen) -> Any:
         converted = members(fields, required, value, seen)
-        _once(value, seen)
+        once(value, seen)
         return {name: converted[name] for name in value if name in converted}  # a dict keeps its order
 
     records[kind] = convert
@@ -489,11 +534,24 @@ def _anything(value: Any, seen: Seen) -> Any:
         return value
     if type(value) not in (list, dict):
         raise Misfit(f"is a {type(value).__name__}, but Any stands for the types of JSON")
-    return (_sequence(list, [_anything], False) if type(value) is list else _mapping(_key(str), _anything))(value, seen)
+    return (_sequence(list, [_anything], False) if type(value) is list else _mapping(key(str), _anything))(value, seen)
 
 
 def members(fields: dict[str, Converter], required: list[str], value: Any, seen: Seen = None) -> dict[str, Any]:
     """Converts the fields of a dataclass, or the arguments of a method."""
+    if type(value) is not dict or value.keys() != fields.keys():
+        fields = _present(fields, required, value, seen)
+    result = {}
+    for name, convert in fields.items():
+        try:
+            result[name] = convert(value[name], seen)
+        except Misfit as misfit:
+            result[name] = _excused(name, misfit, value[name], seen)
+    return result
+
+
+def _present(fields: dict[str, Converter], required: list[str], value: Any, seen: Seen) -> dict[str, Converter]:
+    """The fields that an object has. Raises Misfit if it has too few or too many."""
     _expect(value, dict, "an object", seen)
     for name in value:
         if name in fields:
@@ -505,22 +563,37 @@ def members(fields: dict[str, Converter], required: list[str], value: Any, seen:
     for name in required:
         if name not in value:
             raise Misfit(f'the field "{name}" is missing')
-    return {name: inside(name, convert, value[name], seen) for name, convert in fields.items() if name in value}
+    return {name: convert for name, convert in fields.items() if name in value}
 
 
-def record(kind: Any, records: dict[type, Converter]) -> Converter:
-    """The converter of a dataclass. The outermost one is the machine: it may have Timers, and is read as a dict of fields."""
-    fields: dict[str, Converter] = {}
+def attributes(kind: Any, fields: dict[str, Converter], value: Any, seen: Seen) -> dict[str, Any]:
+    """Writes the fields of a dataclass."""
+    if type(value) is not kind:
+        _expect(value, kind, "an object", seen)
+    if not kind.__dataclass_params__.frozen:
+        once(value, seen)
+    own = getattr(value, "__dict__", fields)
+    if own.keys() != fields.keys():
+        names = [*fields, *(name for name in own if not name.startswith("_"))]
+        return members(fields, [], {name: getattr(value, name) for name in names}, seen)
+    result = {}
+    for name, convert in fields.items():
+        try:
+            result[name] = convert(getattr(value, name), seen)
+        except Misfit as misfit:
+            result[name] = _excused(name, misfit, getattr(value, name), seen)
+    return result
+
+
+def record(kind: Any, records: dict[type, Converter], fields: dict[str, Converter]) -> Converter:
+    """The converter of a dataclass. It adds those of its fields to the empty `fields`.
+
+    The outermost one is the machine: it may have Timers, and is read as a dict of fields.
+    """
     required = [f.name for f in dataclasses.fields(kind) if f.default is f.default_factory is dataclasses.MISSING]
 
     def convert(value: Any, seen: Seen) -> Any:
-        if seen is None:
-            return kind(**members(fields, required, value))
-        _expect(value, kind, "an object", seen)
-        if not kind.__dataclass_params__.frozen:
-            _once(value, seen)
-        names = [*fields, *(name for name in getattr(value, "__dict__", ()) if not name.startswith("_"))]
-        return members(fields, required, {name: getattr(value, name) for name in names}, seen)
+        return kind(**members(fields, required, value)) if seen is None else attributes(kind, fields, value, seen)
 
     for name, value in inspect.getmembers_static(kind):
         if name[0].islower() and isinstance(value, _MUTABLE):

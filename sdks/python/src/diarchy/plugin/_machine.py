@@ -5,14 +5,15 @@ import functools
 import inspect
 import json
 import typing
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from random import Random
 from typing import IO, Any, ClassVar, TypeVar
 
 from .._errors import Refused
-from . import _codec, _handover
+from . import _codec, _handover, _memory
 from ._calls import Call, Notice
+from ._capture import State
 from ._entry import Entry, current
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -135,22 +136,17 @@ class Machine:
 
     def snapshot(self) -> bytes | Iterable[bytes]:
         """The whole state. An iterable is read while later commands run, so it must have its own view by now."""
-        convert = state_converter(type(self))
-        try:
-            state = convert(self, set())
-        except _codec.Misfit:
-            if not _handover.is_under_way():
-                raise
-            state = convert(self, _codec.Lenient())  # the next version can mend it
-        return json.dumps(state, separators=(",", ":")).encode()
+        return b"".join(capture(self))
 
     def restore(self, snapshot: IO[bytes], version: str) -> None:
         """Replaces the whole state by the one that a version of this machine has written."""
-        state = json.load(snapshot)
+        with _memory.without_collections():
+            state = json.load(snapshot)
         if version != self.version:
             self.migrate(state, version)
         try:
-            fields = state_converter(type(self))(state, None)
+            with _memory.without_collections():
+                fields = state_of(type(self)).read(state, None)
         except _codec.Misfit as misfit:
             other_way = ", or upgrade with --drop-field" if isinstance(misfit, _codec.UnknownField) else ""
             raise ValueError(f"the snapshot does not fit: {misfit}; raise version and convert it in migrate{other_way}") from None
@@ -175,6 +171,11 @@ def open_machine(machine: Machine, directory: Path | None, command_bytes: int, r
     return mark
 
 
+def capture(machine: Machine) -> Iterator[bytes]:
+    """The default snapshot. In an upgrade it keeps values that are not of their types, which the next version can mend."""
+    return state_of(type(machine)).capture(machine, lenient=_handover.is_under_way())
+
+
 def _cached(function: F) -> F:
     return typing.cast(F, functools.cache(function))  # keeps the types of the arguments
 
@@ -194,10 +195,10 @@ def reason(refusal: Refused) -> str:
 
 
 @_cached
-def state_converter(machine: type) -> _codec.Converter:
+def state_of(machine: type) -> State:
     if "__dataclass_fields__" not in vars(machine):
         raise TypeError(f"{machine.__name__} needs @dataclass, or else the methods snapshot and restore")
-    return _codec.record(machine, {})
+    return State(machine)
 
 
 @_cached

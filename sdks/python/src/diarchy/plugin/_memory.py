@@ -2,8 +2,9 @@
 
 import contextlib
 import gc
+from collections.abc import Iterator
 
-# A snapshot or a restore holds the state as plain values, and its JSON as text and as bytes.
+# A restore holds the state as plain values, and its JSON as text and as bytes.
 SNAPSHOT_COPIES = 3
 
 
@@ -14,3 +15,15 @@ def collect_garbage() -> None:
         import ctypes
 
         ctypes.CDLL(None).malloc_trim(0)
+
+
+@contextlib.contextmanager
+def without_collections() -> Iterator[None]:
+    """For building a state. Python would search its objects for cycles again and again, and find no garbage."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()

@@ -8,7 +8,7 @@ from .._errors import Refused
 from . import _codec, _guard
 from ._calls import Calls, Notice
 from ._entry import Entry, executing
-from ._machine import Machine, Output, Step, methods, outcome, state_converter
+from ._machine import Machine, Output, Step, capture, methods, outcome, state_of
 from ._timers import Late, Timers
 
 
@@ -26,7 +26,7 @@ class Runner:
         methods(kind, "command")
         methods(kind, "query")
         if not self.has("snapshot"):
-            state_converter(kind)
+            state_of(kind)
         fields = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else []
         if taken := [name for name in fields if hasattr(Machine, name)]:
             raise TypeError(f"the field {kind.__name__}.{taken[0]} hides a part of Machine: rename it, or remove its type")
@@ -109,5 +109,5 @@ class Runner:
 
     def snapshot(self, *, pages: bool = False) -> Iterable[bytes]:
         """Only a machine on SQLite has pages."""
-        state = self.machine.snapshot()
+        state = self.machine.snapshot() if self.has("snapshot") else capture(self.machine)
         return [state] if isinstance(state, bytes) else state

@@ -1,0 +1,138 @@
+"""Long collections are written in parts, and some after their capture. Their bytes are those of a state written at once."""
+
+import enum
+import json
+import tracemalloc
+import unittest
+from collections import deque
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any, NamedTuple, TypedDict
+from uuid import UUID
+
+from diarchy.plugin import Machine, _codec, _handover
+from diarchy.plugin._capture import PART_LENGTH
+from diarchy.plugin._runner import Runner
+
+LONG = 2 * PART_LENGTH + 1
+
+
+class Colour(enum.Enum):
+    RED = "red"
+
+
+@dataclass(frozen=True)
+class Stock:
+    count: int
+    changed: datetime | None = None
+    colour: Colour = Colour.RED
+
+
+@dataclass(frozen=True, slots=True)
+class Shelf:
+    stocks: tuple[Stock, ...]
+    below: "Shelf | None" = None
+
+
+@dataclass
+class Order:
+    count: int
+
+
+@dataclass(frozen=True)
+class Basket:
+    counts: list[int]
+
+
+class Pair(NamedTuple):
+    order: Order
+    price: Decimal
+
+
+class Row(TypedDict):
+    count: int
+
+
+def holding(hint, value):
+    fields = [("before", str, "é"), ("value", hint, field(default_factory=lambda: value)), ("after", float, 0.5)]
+    return make_dataclass("M", fields, bases=(Machine,), namespace={"name": "m"})()
+
+
+def at_once(machine, seen):
+    return json.dumps(_codec.record(type(machine), {}, {})(machine, seen), separators=(",", ":")).encode()
+
+
+def stock(i):
+    return Stock(i, datetime.fromtimestamp(i / 7, UTC if i % 2 else timezone(timedelta(hours=1))))
+
+
+# A type of elements, how to make one, and how to change one.
+ELEMENTS = [
+    (Stock, stock, None),
+    (Shelf, lambda i: Shelf((stock(i),), Shelf(())), None),
+    (int | str | None, lambda i: [i, f"\udc80{i}", None][i % 3], None),
+    (Order, Order, lambda order: setattr(order, "count", -1)),
+    (Order | int, Order, lambda order: setattr(order, "count", -1)),
+    (Basket, lambda i: Basket([i]), lambda basket: basket.counts.clear()),
+    (Pair, lambda i: Pair(Order(i), Decimal(i)), lambda pair: setattr(pair.order, "count", -1)),
+    (tuple[int, list[int]], lambda i: (i, [i]), lambda pair: pair[1].clear()),
+    (Row, lambda i: {"count": i}, lambda row: row.update(count=-1)),
+    (Any, lambda i: [i], list.clear),
+]
+
+
+class CaptureTest(unittest.TestCase):
+    def test_later_changes_do_not_reach_a_snapshot(self):
+        for element, make, change in ELEMENTS:
+            for length in (PART_LENGTH, 2 * PART_LENGTH, LONG):
+                for hint, collect in (
+                    (list[element], list),
+                    (deque[element], deque),
+                    (dict[int, element], lambda values: dict(enumerate(values))),
+                    (dict[UUID, element], lambda values: {UUID(int=10**6 - i): each for i, each in enumerate(values)}),
+                ):
+                    values = [make(i) for i in range(length)]
+                    machine = holding(hint, collect(values))
+                    expected, parts = at_once(machine, set()), Runner(machine).snapshot()
+                    if change:
+                        change(values[-1])
+                    machine.value.clear()
+                    machine.after = 1.5
+                    self.assertEqual(b"".join(parts), expected, hint)
+
+    def test_the_format(self):
+        machine = holding(dict[str, Stock], {f"é{i}": stock(1) for i in range(LONG)})
+        entry = '"\\u00e9%d":{"count":1,"changed":"1970-01-01T00:00:00.142857+00:00","colour":"red"}'
+        expected = '{"before":"\\u00e9","value":{' + ",".join(entry % i for i in range(LONG)) + '},"after":0.5}'
+        self.assertEqual(machine.snapshot().decode(), expected)
+
+    def test_a_misfit_has_its_path_and_passes_in_an_upgrade(self):
+        order = Order(1)
+        for hint, value, text in (
+            (list[Stock], [*map(stock, range(LONG)), Stock("1")], f"value.{LONG}.count: is a str"),
+            (dict[int, int], {**dict.fromkeys(range(LONG), 0), "a": 0}, "value.a: is a str"),
+            (list[Order], [order, *map(Order, range(LONG)), order], f"value.{LONG + 1}: is in the state twice"),
+            (deque[int], deque(range(LONG), LONG), "value: would lose its maxlen"),
+            (list[int], tuple(range(LONG)), "value: is a tuple"),
+        ):
+            machine = holding(hint, value)
+            with self.assertRaisesRegex(_codec.Misfit, "^" + text):
+                b"".join(Runner(machine).snapshot())
+            with _handover.during(True):
+                parts = Runner(machine).snapshot()
+            self.assertEqual(b"".join(parts), at_once(machine, _codec.Lenient()))
+
+    def test_a_long_collection_that_is_there_twice_is_refused(self):
+        kind = make_dataclass("M", [("a", list[int]), ("b", list[int])], bases=(Machine,))
+        numbers = [0] * LONG
+        self.assertRaisesRegex(_codec.Misfit, "^b: is in the state twice", kind(numbers, numbers).snapshot)
+
+    def test_constant_elements_are_not_written_at_the_capture(self):
+        runner = Runner(holding(list[Stock], [stock(1)] * 10 * LONG))
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        parts = runner.snapshot()
+        _, peak = tracemalloc.get_traced_memory()
+        tracemalloc.stop()
+        self.assertLess(peak, len(b"".join(parts)) / 4)
