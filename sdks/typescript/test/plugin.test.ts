@@ -17,6 +17,8 @@ import { laneFrames } from "../src/plugin/lane.js";
 import { Service } from "../src/plugin/service.js";
 import { Spool } from "../src/plugin/spool.js";
 
+import { writeState } from "../src/plugin/state.js";
+
 abstract class Named extends Machine {
   readonly name = "m";
 }
@@ -65,6 +67,40 @@ suite("snapshots", () => {
     ];
     const shown = (value: unknown) => inspect(value, { depth: null });
     for (const value of values) assert.equal(shown(roundTrip(value)), shown(value));
+  });
+
+  test("have the same bytes in every release", () => {
+    const [owner, date] = [[] as unknown[], new Date(0)];
+    const frozen = Object.freeze([owner, {}]);
+    owner.push(frozen);
+    const x = [
+      frozen,
+      new Map<unknown, unknown>([
+        [date, new Set([date, 1n])],
+        ["k", new Map()],
+      ]),
+      { $a: undefined, b: Object.assign([], { 1: -0 }) },
+      ...[Object.freeze(new Point(3)), Object.freeze(new Date(NaN)), Buffer.of(255)],
+    ];
+    assert.equal(
+      writeState({ x }, { Point }).toString(),
+      '{"x":[{"$frozen":[[{"$frozen":[{"$ref":2},{}]}],{"$ref":3}]},' +
+        '{"$Map":[[{"$Date":"1970-01-01T00:00:00.000Z"},{"$Set":[{"$ref":5},{"$bigint":"1"}]}],["k",{"$Map":[]}]]},' +
+        '{"$$a":{"$undefined":0},"b":[{"$hole":0},-0]},{"$frozen":{"$class Point":{"x":3}}},{"$frozen":{"$Date":null}},{"$Buffer":"/w=="}]}',
+    );
+  });
+
+  test("write a date as JSON does", () => {
+    const times = [
+      -8.64e15,
+      8.64e15,
+      -1,
+      86_399_999,
+      86_400_000,
+      ...Array.from({ length: 5000 }, (_, i) => (i - 2500) ** 3 * 98_761),
+    ];
+    const x = times.map((time) => new Date(time));
+    assert.equal(writeState({ x }, {}).toString(), JSON.stringify({ x: x.map(($Date) => ({ $Date })) }));
   });
 
   test("keep an object that is there twice", () => {

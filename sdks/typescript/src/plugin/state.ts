@@ -17,10 +17,16 @@ export type Classes = Readonly<Record<string, abstract new (...args: never[]) =>
 
 type Fields = Record<string, unknown>;
 
-/** Works on the content of one object. It yields after it has begun an object in there, which is then finished first. */
-type Task = Generator<void, void, void>;
+/**
+ * Works on the content of one object, and returns whether that is finished. It returns false after it has begun an object in
+ * there, which is then finished first. Generators would be shorter, and take twice the time.
+ */
+type Task = () => boolean;
 
 const CHUNK_LENGTH = 1 << 16;
+const LABELS_MAX = 1024;
+// guard.ts later replaces Date by a proxy, whose instances take much longer to make.
+const UnguardedDate = Date;
 // Most of what these hold is in no field.
 const BUILT_IN = [Array, Map, Set, WeakMap, WeakSet, Date, RegExp, Error, Uint8Array];
 
@@ -72,7 +78,7 @@ export function prototypes(classes: Classes): [string, object | null][] {
 }
 
 function finish(tasks: Task[]): void {
-  for (let task; (task = tasks.at(-1));) if (task.next().done) tasks.pop();
+  for (let task; (task = tasks.at(-1));) if (task()) tasks.pop();
 }
 
 class Writer {
@@ -82,6 +88,7 @@ class Writer {
   readonly #tasks: Task[] = [];
   readonly #path: (string | number)[] = []; // where each task is
   readonly #chunks: Buffer[] = [];
+  readonly #labels = new Map<string, string>(); // of the first names, which most objects repeat
   #bytes = 0;
   #text = "";
   readonly #lenient: boolean;
@@ -113,8 +120,9 @@ class Writer {
     // A constant of the module is one object before a restore and two after it. Its snapshot must not show that.
     const isFrozen = Object.isFrozen(value);
     if (!isFrozen) this.#numbers.set(value, this.#numbers.size);
-    this.#tasks.push(isFrozen ? this.#frozen(value) : this.#object(value));
-    return true;
+    const task = isFrozen ? this.#frozen(value) : this.#object(value, "");
+    if (task) this.#tasks.push(task);
+    return task !== undefined;
   }
 
   #primitive(value: unknown): string {
@@ -138,81 +146,105 @@ class Writer {
   #frozen(value: object): Task {
     if (this.#unfinishedFrozen.get(value) === this.#numbers.size) throw this.#misfit("a frozen object that contains itself");
     this.#unfinishedFrozen.set(value, this.#numbers.size);
-    return this.#tagged("$frozen", this.#object(value), () => this.#unfinishedFrozen.delete(value));
+    this.#add('{"$frozen":');
+    const content = this.#object(value, "}");
+    return () => {
+      if (content && !content()) return false;
+      this.#unfinishedFrozen.delete(value);
+      return true;
+    };
   }
 
-  #object(value: object): Task {
+  /** Begins an object, and returns the task for its content if it has any. `end` is written after it. */
+  #object(value: object, end: string): Task | undefined {
     const prototype: unknown = Object.getPrototypeOf(value);
     switch (prototype) {
       case Object.prototype:
-        return this.#fields(value);
+        return this.#fields("{", value, "}" + end);
       case Array.prototype:
-        return this.#array(value as unknown[]);
+        return this.#array("[", value as unknown[], "]" + end);
       case Map.prototype:
-        return this.#tagged("$Map", this.#pairs(value as Map<unknown, unknown>));
+        return this.#pairs('{"$Map":[', value as Map<unknown, unknown>, "]}" + end);
       case Set.prototype:
-        return this.#tagged("$Set", this.#array([...(value as Set<unknown>)]));
+        return this.#array('{"$Set":[', [...(value as Set<unknown>)], "]}" + end);
       case Date.prototype:
-        return this.#tagged("$Date", JSON.stringify(value));
+        this.#add(`{"$Date":${dateAsJson(value as Date)}}${end}`);
+        return undefined;
       case Buffer.prototype:
       case Uint8Array.prototype:
-        return this.#tagged(`$${value.constructor.name}`, `"${asBuffer(value as Uint8Array).toString("base64")}"`);
+        this.#add(`{"$${value.constructor.name}":"${asBuffer(value as Uint8Array).toString("base64")}"}${end}`);
+        return undefined;
       case Timers.prototype:
         throw this.#misfit("Timers, which fire only as a field of the machine itself");
     }
-    const tag = this.#tags.get(prototype);
-    if (tag) return this.#tagged(tag, this.#fields(value));
-    const stranger = STRANGERS.get(prototype as object);
+    return this.#fields(`{${JSON.stringify(this.#tags.get(prototype) ?? this.#tagOfUnlisted(value))}:{`, value, "}}" + end);
+  }
+
+  #tagOfUnlisted(value: object): string {
+    const stranger = STRANGERS.get(Object.getPrototypeOf(value) as object);
     if (stranger !== undefined)
       throw this.#misfit(`of the class ${stranger}, which is not in the field "classes": add it, or convert it in migrate`);
     const { name } = value.constructor;
     // Any other text here means a built-in class, whose content is in no field.
-    if (this.#lenient && Object.prototype.toString.call(value) === "[object Object]")
-      return this.#tagged(`$class ${name}`, this.#fields(value));
+    if (this.#lenient && Object.prototype.toString.call(value) === "[object Object]") return `$class ${name}`;
     throw this.#misfit(`a ${name}, which cannot be saved: use a plain object, or add a class of your own to the field "classes"`);
   }
 
-  *#tagged(tag: string, content: Task | string, atEnd?: () => void): Task {
-    this.#add(`{${JSON.stringify(tag)}:`);
-    if (typeof content === "string") this.#add(content);
-    else yield* content;
-    this.#add("}");
-    atEnd?.();
+  #array(start: string, array: unknown[], end: string): Task {
+    this.#add(start);
+    let next = 0;
+    return () => {
+      while (next < array.length) {
+        const i = next++;
+        if (i > 0) this.#add(",");
+        if (!(i in array)) this.#add('{"$hole":0}');
+        else if (this.#at(i, array[i])) return false;
+      }
+      this.#add(end);
+      return true;
+    };
   }
 
-  *#array(array: unknown[]): Task {
-    this.#add("[");
-    for (let i = 0; i < array.length; i++) {
-      if (i > 0) this.#add(",");
-      if (!(i in array)) this.#add('{"$hole":0}');
-      else if (this.#at(i, array[i])) yield;
-    }
-    this.#add("]");
+  #pairs(start: string, map: Map<unknown, unknown>, end: string): Task {
+    this.#add(start);
+    const [keys, values] = [map.keys(), map.values()];
+    let written = 0; // keys and values
+    let place: string | number = 0;
+    return () => {
+      while (written < 2 * map.size) {
+        const isKey = written % 2 === 0;
+        const each: unknown = (isKey ? keys : values).next().value;
+        if (isKey) place = typeof each === "string" || typeof each === "number" ? each : written / 2;
+        this.#add(isKey ? (written > 0 ? "],[" : "[") : ",");
+        written++;
+        if (this.#at(place, each)) return false;
+      }
+      this.#add(written > 0 ? "]" + end : end);
+      return true;
+    };
   }
 
-  *#pairs(map: Map<unknown, unknown>): Task {
-    this.#add("[");
-    let i = 0;
-    for (const [key, each] of map) {
-      const place = typeof key === "string" || typeof key === "number" ? key : i;
-      this.#add(i++ > 0 ? ",[" : "[");
-      if (this.#at(place, key)) yield;
-      this.#add(",");
-      if (this.#at(place, each)) yield;
-      this.#add("]");
-    }
-    this.#add("]");
+  #fields(start: string, object: object, end: string): Task {
+    this.#add(start);
+    const keys = Object.keys(object);
+    let next = 0;
+    return () => {
+      for (let key; (key = keys[next]) !== undefined;) {
+        this.#add(next++ > 0 ? "," + this.#label(key) : this.#label(key));
+        if (this.#at(key, (object as Fields)[key])) return false;
+      }
+      this.#add(end);
+      return true;
+    };
   }
 
-  *#fields(object: object): Task {
-    this.#add("{");
-    let comma = "";
-    for (const key of Object.keys(object)) {
-      this.#add(`${comma}${JSON.stringify(key.startsWith("$") ? "$" + key : key)}:`);
-      comma = ",";
-      if (this.#at(key, (object as Fields)[key])) yield;
+  #label(key: string): string {
+    let label = this.#labels.get(key);
+    if (label === undefined) {
+      label = `${JSON.stringify(key.startsWith("$") ? "$" + key : key)}:`;
+      if (this.#labels.size < LABELS_MAX) this.#labels.set(key, label);
     }
-    this.#add("}");
+    return label;
   }
 
   #at(place: string | number, value: unknown): boolean {
@@ -258,17 +290,19 @@ class Reader {
     return state;
   }
 
-  /** An object is returned empty, and a task fills it. So it has its number before its content, which may refer to it. */
+  /**
+   * An object is returned unfinished, and a task fills it. So it has its number before its content, which may refer to it.
+   * Most arrays and plain objects of the JSON become those of the state.
+   */
   #begin(json: unknown, numbered = true): unknown {
     if (!isObject(json)) return json;
-    const keep = <T extends object>(made: T, fill?: (made: T) => Task): T => {
-      if (numbered) this.#objects.push(made);
-      if (fill) this.#tasks.push(fill(made));
-      return made;
-    };
-    if (Array.isArray(json)) return keep<unknown[]>([], (array) => this.#array(array, json));
-    const [tag = ""] = Object.keys(json);
-    if (!tag.startsWith("$") || tag.startsWith("$$")) return keep({}, (object) => this.#fields(object, json));
+    if (Array.isArray(json)) return this.#keep(json, numbered, this.#array(json));
+    const keys = Object.keys(json);
+    const tag = keys[0] ?? "";
+    if (!tag.startsWith("$") || tag.startsWith("$$")) {
+      const object = keys.some(isEscaped) ? {} : json;
+      return this.#keep(object, numbered, this.#fields(object, json, keys));
+    }
     const content = (json as Fields)[tag];
     switch (tag) {
       case "$undefined":
@@ -285,17 +319,28 @@ class Reader {
       case "$ref":
         return this.#objects[content as number] ?? unreadable("a reference to nothing");
       case "$Date":
-        return keep(new Date((content as string | null) ?? NaN));
+        return this.#keep(new UnguardedDate((content as string | null) ?? NaN), numbered);
       case "$Buffer":
-        return keep(Buffer.from(content as string, "base64"));
+        return this.#keep(Buffer.from(content as string, "base64"), numbered);
       case "$Uint8Array":
-        return keep(new Uint8Array(Buffer.from(content as string, "base64")));
-      case "$Set":
-        return keep(new Set(), (set) => this.#members(set, content as unknown[]));
-      case "$Map":
-        return keep(new Map(), (map) => this.#pairs(map, content as [unknown, unknown][]));
+        return this.#keep(new Uint8Array(Buffer.from(content as string, "base64")), numbered);
+      case "$Set": {
+        const set = new Set();
+        return this.#keep(set, numbered, this.#members(set, content as unknown[]));
+      }
+      case "$Map": {
+        const map = new Map();
+        return this.#keep(map, numbered, this.#pairs(map, content as [unknown, unknown][]));
+      }
     }
-    return keep(Object.create(this.#prototype(tag)) as object, (object) => this.#fields(object, content as object));
+    const instance = Object.create(this.#prototype(tag)) as object;
+    return this.#keep(instance, numbered, this.#fields(instance, content as object, Object.keys(content as object)));
+  }
+
+  #keep(made: object, numbered: boolean, fill?: Task): object {
+    if (numbered) this.#objects.push(made);
+    if (fill) this.#tasks.push(fill);
+    return made;
   }
 
   #prototype(tag: string): object | null {
@@ -309,39 +354,94 @@ class Reader {
     return stranger;
   }
 
-  *#array(array: unknown[], json: unknown[]): Task {
-    for (const each of json) {
-      if (isObject(each) && "$hole" in each) array.length++;
-      else array.push(this.#begin(each));
-      if (isObject(each)) yield;
-    }
+  #array(array: unknown[]): Task {
+    let next = 0;
+    return () => {
+      while (next < array.length) {
+        const i = next++;
+        const each = array[i];
+        if (!isObject(each)) continue;
+        if ("$hole" in each) Reflect.deleteProperty(array, i);
+        else array[i] = this.#begin(each);
+        return false;
+      }
+      return true;
+    };
   }
 
-  *#members(set: Set<unknown>, json: unknown[]): Task {
-    for (const each of json) {
-      set.add(this.#begin(each));
-      if (isObject(each)) yield;
-    }
+  #members(set: Set<unknown>, json: unknown[]): Task {
+    let next = 0;
+    return () => {
+      while (next < json.length) {
+        const each = json[next++];
+        set.add(this.#begin(each));
+        if (isObject(each)) return false;
+      }
+      return true;
+    };
   }
 
-  *#pairs(map: Map<unknown, unknown>, json: [unknown, unknown][]): Task {
-    for (const [written, each] of json) {
-      const key = this.#begin(written);
-      if (isObject(written)) yield;
-      map.set(key, this.#begin(each));
-      if (isObject(each)) yield;
-    }
+  #pairs(map: Map<unknown, unknown>, json: [unknown, unknown][]): Task {
+    let read = 0; // keys and values
+    let key: unknown;
+    return () => {
+      for (let pair; (pair = json[read >>> 1]) !== undefined;) {
+        const isKey = read++ % 2 === 0;
+        const each = pair[isKey ? 0 : 1];
+        if (isKey) key = this.#begin(each);
+        else map.set(key, this.#begin(each));
+        if (isObject(each)) return false;
+      }
+      return true;
+    };
   }
 
-  *#fields(object: object, json: object): Task {
-    for (const [written, each] of Object.entries(json)) {
-      const [key, value] = [written.startsWith("$") ? written.slice(1) : written, this.#begin(each)];
-      // An assignment would call a setter, such as that of __proto__.
-      if (key in object) Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
-      else (object as Fields)[key] = value;
-      if (isObject(each)) yield;
-    }
+  /** The object may be the JSON itself. */
+  #fields(object: object, json: object, keys: string[]): Task {
+    let next = 0;
+    return () => {
+      for (let written; (written = keys[next++]) !== undefined;) {
+        const each = (json as Fields)[written];
+        if (object !== json) define(object, isEscaped(written) ? written.slice(1) : written, this.#begin(each));
+        else if (isObject(each)) (object as Fields)[written] = this.#begin(each);
+        if (isObject(each)) return false;
+      }
+      return true;
+    };
   }
+}
+
+function isEscaped(key: string): boolean {
+  return key.startsWith("$");
+}
+
+function define(object: object, key: string, value: unknown): void {
+  // An assignment would call a setter, such as that of __proto__.
+  if (key in object) Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
+  else (object as Fields)[key] = value;
+}
+
+const DAY_MS = 86_400_000;
+const TWO_DIGITS = Array.from({ length: 100 }, (_, n) => String(n).padStart(2, "0"));
+const days = new Map<number, string>();
+const DAYS_MAX = 4096;
+
+/** What JSON.stringify returns, which takes as long as all the rest of a small object. Most dates share their day with others. */
+function dateAsJson(date: Date): string {
+  const time = date.getTime();
+  if (Number.isNaN(time)) return "null";
+  const day = Math.floor(time / DAY_MS);
+  let start = days.get(day);
+  if (start === undefined) {
+    if (days.size === DAYS_MAX) days.clear();
+    days.set(day, (start = date.toISOString().slice(0, -"00:00:00.000Z".length)));
+  }
+  const ms = time - day * DAY_MS;
+  return `"${start}${two(ms / 3_600_000)}:${two((ms / 60_000) % 60)}:${two((ms / 1000) % 60)}.${two((ms % 1000) / 10)}${ms % 10}Z"`;
+}
+
+function two(n: number): string {
+  return TWO_DIGITS[Math.floor(n)] ?? "";
 }
 
 function isObject(json: unknown): json is object {
