@@ -343,6 +343,20 @@ func (v *bootstrapView) chooseSet() ([]engine.UUID, string) {
 	return free, ""
 }
 
+// isEverybody reports whether a set with this node has all the other nodes that it sees, and whether those are the ones at
+// its sorted join addresses. Then waiting would bring no other set. A node that is alone cannot tell.
+func isEverybody(set []engine.UUID, others []sighting, listed []string) bool {
+	var addrs []string
+	for _, o := range others {
+		if !slices.Contains(set, o.ID) {
+			return false
+		}
+		addrs = append(addrs, o.Addr)
+	}
+	slices.Sort(addrs)
+	return len(addrs) > 0 && slices.Equal(addrs, listed)
+}
+
 // canForm returns false if one of the given nodes has promised to form a cluster with another
 // set of nodes. Then the given set can never form a cluster.
 func (v *bootstrapView) canForm(set []engine.UUID) bool {

@@ -44,6 +44,8 @@ type BootstrapConfig struct {
 	// Settle is how long the chosen set of nodes must stay the same before the node prepares
 	// to form a cluster with them. Zero means 2 s, and a negative value means no wait.
 	Settle time.Duration
+	// Listed is Pool.Listed, or nil. The node does not wait for Settle if it sees exactly these nodes, and they are enough.
+	Listed func() []string
 	// Form makes this node one of the first members of a cluster. Every node in the list
 	// calls Form with the same list. Join makes this node a member of a cluster that other
 	// nodes have formed. Form and Join return when the result is durable. They are called
@@ -183,7 +185,7 @@ func (b *Bootstrapper) run(ctx context.Context) {
 			// In PhasePrepared, the set of nodes can still change: store the promise only
 			// when the set has stayed the same for BootstrapConfig.Settle. In other phases,
 			// store the promise at once.
-			if wait = b.cfg.Settle - time.Since(since); wait <= 0 || d.Next.Phase != PhasePrepared {
+			if wait = b.cfg.Settle - time.Since(since); wait <= 0 || d.Next.Phase != PhasePrepared || b.expectsNoMore(d.Next.Set) {
 				wait = b.promise(d.Next)
 			}
 		default:
@@ -201,6 +203,14 @@ func (b *Bootstrapper) run(ctx context.Context) {
 		case <-again:
 		}
 	}
+}
+
+func (b *Bootstrapper) expectsNoMore(set []engine.UUID) bool {
+	if b.cfg.Listed == nil {
+		return false
+	}
+	_, others := b.sightings()
+	return isEverybody(set, others, b.cfg.Listed())
 }
 
 func (b *Bootstrapper) current() Agreement {

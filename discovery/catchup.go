@@ -40,7 +40,30 @@ func (p *Pool) exchangeWithOne(members []Member) {
 	if len(others) == 0 {
 		return
 	}
-	m := others[rand.IntN(len(others))]
+	p.exchangeWith(others[rand.IntN(len(others))])
+}
+
+func (p *Pool) ownAgreement() Agreement {
+	p.members.mu.Lock()
+	defer p.members.mu.Unlock()
+	return p.members.self.meta.Agreement
+}
+
+// tellFounders gives this node's metadata directly to those with which it forms a cluster. Each of their three steps waits
+// for all the others, and gossip would take up to a second for each.
+func (p *Pool) tellFounders(ids []engine.UUID) {
+	if len(ids) == 0 {
+		return
+	}
+	_ = p.list.Load().UpdateNode(time.Nanosecond) // it times out, but the update is made and queued
+	for _, m := range p.Members() {
+		if !m.Self && m.Status == Alive && slices.Contains(ids, m.Meta.ID) {
+			p.tasks.run(func() { p.exchangeWith(m) })
+		}
+	}
+}
+
+func (p *Pool) exchangeWith(m Member) {
 	if _, err := p.list.Load().Join([]string{m.GossipAddr}); err != nil {
 		p.log.Debug("could not exchange the gossip state; retrying", "member", m.Name, "error", oneLine(err))
 	}

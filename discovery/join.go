@@ -55,6 +55,7 @@ type search struct {
 	next     time.Time
 	tries    []JoinTry
 	searched bool
+	listed   []string // see Pool.Listed
 }
 
 // searchLoop searches for other nodes as long as this node is in the pool. While it is alone,
@@ -123,18 +124,17 @@ func (p *Pool) searchPause(roundsAlone int, membersContacted bool) time.Duration
 // searchRound tries every address once. With contactMembers it also contacts the known
 // members, so that they learn of this node directly.
 func (p *Pool) searchRound(ctx context.Context, contactMembers bool) {
-	tries := p.tryAll(ctx, contactMembers)
+	tries, listed := p.tryAll(ctx, contactMembers)
 	if ctx.Err() != nil {
 		return
 	}
 	s := &p.search
 	s.mu.Lock()
 	s.rounds++
-	s.tries = tries
-	first := !s.searched
-	s.searched = true
+	isNews := !s.searched || !slices.Equal(s.listed, listed)
+	s.tries, s.listed, s.searched = tries, listed, true
 	s.mu.Unlock()
-	if first {
+	if isNews {
 		p.members.announceChange()
 	}
 	p.logFailures(tries)
@@ -278,6 +278,14 @@ func (p *Pool) Searched() bool {
 	p.search.mu.Lock()
 	defer p.search.mu.Unlock()
 	return p.search.searched
+}
+
+// Listed returns the sorted addresses of other nodes that the join sources gave in the latest search round. It returns nil
+// if a source or a name has failed.
+func (p *Pool) Listed() []string {
+	p.search.mu.Lock()
+	defer p.search.mu.Unlock()
+	return slices.Clone(p.search.listed)
 }
 
 // AwaitsSources reports whether a join source has yet to respond or fail for the first time. It may lead to nodes that this one

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -322,11 +323,18 @@ const publishRounds = 4
 // again if it was not sent within the timeout. The timeout is random, so that two nodes do not
 // displace each other's updates again and again.
 func (p *Pool) publishLoop() {
+	var told Agreement
 	for {
 		select {
 		case <-p.ctx.Done():
 			return
 		case <-p.members.publish:
+			if a := p.ownAgreement(); !a.equal(told) {
+				p.tellFounders(slices.Concat(told.Set, a.Set))
+				if told = a; len(a.Set) > 0 {
+					continue // the next promise must not wait for gossip, and catchUpLoop repairs a loss
+				}
+			}
 			rounds := publishRounds + 1 + rand.IntN(publishRounds)
 			if p.list.Load().UpdateNode(time.Duration(rounds)*p.cfg.Timing.GossipInterval) != nil {
 				notify.Poke(p.members.publish)

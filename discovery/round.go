@@ -39,14 +39,17 @@ type round struct {
 	mu      sync.Mutex
 	seen    map[netip.AddrPort]bool
 	claimed int
+	listed  []string // what the sources have given, except this node's addresses
+	hasGaps bool     // a source or a name has failed
 }
 
 func newRound(ctx context.Context, p *Pool) *round {
 	return &round{p: p, ctx: ctx, slots: make(chan struct{}, roundParallel), seen: map[netip.AddrPort]bool{}}
 }
 
-// tryAll tries the addresses that this node knows and those of the configured sources, and returns the results.
-func (p *Pool) tryAll(ctx context.Context, contactMembers bool) []JoinTry {
+// tryAll tries the addresses that this node knows and those of the configured sources, and returns the results. For the
+// second, see Pool.Listed.
+func (p *Pool) tryAll(ctx context.Context, contactMembers bool) (_ []JoinTry, listed []string) {
 	r := newRound(ctx, p)
 	known := r.knownAddrs(contactMembers)
 	p.members.beginListing(p.transport.ring.Load().plain() == nil)
@@ -55,7 +58,10 @@ func (p *Pool) tryAll(ctx context.Context, contactMembers bool) []JoinTry {
 	knownTried.Go(func() { tries = known.try() })
 	configured := r.trySources(p.sources, func() { p.search.sourcesAsked.Add(1) })
 	knownTried.Wait()
-	return slices.Concat(configured, tries)
+	if !r.hasGaps {
+		listed = slices.Compact(slices.Sorted(slices.Values(r.listed)))
+	}
+	return slices.Concat(configured, tries), listed
 }
 
 // knownAddrs must be called before the round has other goroutines.
@@ -88,13 +94,26 @@ func (r *round) trySources(sources []Discoverer, onAsked func()) []JoinTry {
 			c := &collector{round: r}
 			addrs, err := s.Addrs(r.ctx)
 			c.failed(s.String(), "", err)
-			r.p.members.noteListed(c.names(s.String(), addrs))
+			found := c.names(s.String(), addrs)
+			r.p.members.noteListed(found)
+			r.noteListed(found, slices.ContainsFunc(c.tries, func(t JoinTry) bool { return t.Err != "" }))
 			onAsked()
 			tries[i] = c.try()
 		})
 	}
 	wg.Wait()
 	return slices.Concat(tries...)
+}
+
+func (r *round) noteListed(addrs []netip.AddrPort, hasGaps bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hasGaps = r.hasGaps || hasGaps
+	for _, addr := range addrs {
+		if !r.p.list.Load().own[addr] {
+			r.listed = append(r.listed, addr.String())
+		}
+	}
 }
 
 // claim reports whether an address is new in this round, and within its limit.
