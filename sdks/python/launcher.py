@@ -1,18 +1,25 @@
 """The __main__.py of a packed plugin: it gives every replica the same surroundings, and runs machine.py."""
 
-import importlib.util
-import linecache
 import os
-import runpy
 import sys
-import traceback
-import zipimport
 
 # Python reads these only at its start. The first decides the order of a set of strings.
 SAME = {"PYTHONHASHSEED": "0", "PYTHONUTF8": "1", "TZ": "UTC0"}
 
 if any(os.environ.get(name) != value for name, value in SAME.items()):
     os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, **SAME})
+
+# ruff: noqa: E402 - the process that has just been replaced needed none of these
+import functools
+import importlib.util
+import linecache
+import runpy
+import traceback
+import zipimport
+
+# zipimport compiles each module twice in a row: first only to learn its file's name.
+if compile_source := getattr(zipimport, "_compile_source", None):
+    vars(zipimport).update(_compile_source=functools.lru_cache(1)(compile_source))
 
 PACKED = os.path.dirname(__file__)
 try:

@@ -6,9 +6,11 @@ import ctypes
 import errno
 import gzip
 import io
+import os
 import re
 import socket
 import ssl
+import subprocess
 import sys
 import tempfile
 import threading
@@ -51,6 +53,17 @@ class GuardTest(unittest.TestCase):
     def test_other_sources_of_chance_are_refused(self):
         for source in (uuid.getnode, lambda: ssl.RAND_bytes(1)):
             self.assertRaises(NotDeterministic, in_command, source)
+
+
+class StartTest(unittest.TestCase):
+    def test_a_plugin_loads_the_client_only_if_it_uses_it(self):
+        code = """
+import sys, diarchy.plugin
+assert "diarchy.aio" not in sys.modules and "ssl" in sys.modules  # the guard needs the latter
+assert diarchy.aio.Client and not hasattr(diarchy, "missing")
+from diarchy import *
+"""
+        subprocess.run([sys.executable, "-c", code], check=True, env={**os.environ, "DIARCHY_PLUGIN": "1"})
 
 
 class BlameTest(unittest.TestCase):
