@@ -34,13 +34,15 @@ func (u *unsent) strike(commands [][]byte) {
 }
 
 // watching returns examples whose commands count as sent.
-func (u *unsent) watching(examples fsm.Examples) fsm.Examples {
+func (v *verifier) watching(examples fsm.Examples) fsm.Examples {
 	if examples == nil {
 		return nil
 	}
 	return func(ctx context.Context, seed uint64, n int) ([][]byte, error) {
 		commands, err := examples(ctx, seed, n)
-		u.strike(commands)
+		v.striking.Lock()
+		defer v.striking.Unlock()
+		v.unsent.strike(commands)
 		return commands, err
 	}
 }

@@ -55,7 +55,7 @@ type processes struct {
 	// aspect changes the machine's results.
 	only *experiment
 
-	starting sync.Mutex
+	starting sync.RWMutex // processes with plain surroundings share it
 	next     surroundings // surroundings of the process that is being started
 }
 
@@ -134,11 +134,18 @@ func (p *processes) alternating() fsm.Factory {
 
 // start starts a process in the given surroundings.
 func (p *processes) start(ctx context.Context, where place) (fsm.Machine, error) {
-	p.starting.Lock()
-	defer p.starting.Unlock()
-	var err error
-	if p.next, err = p.surroundingsOf(where); err != nil {
-		return nil, noVerdict(err)
+	if where == plain {
+		p.starting.RLock()
+		defer p.starting.RUnlock()
+	} else {
+		s, err := p.surroundingsOf(where)
+		if err != nil {
+			return nil, noVerdict(err)
+		}
+		p.starting.Lock()
+		defer p.starting.Unlock()
+		p.next = s
+		defer func() { p.next = surroundings{} }()
 	}
 	m, err := p.factory(ctx)
 	if err != nil {
@@ -153,13 +160,10 @@ func noVerdict(err error) error { return fmt.Errorf("%w: %w", fsmtest.ErrNoVerdi
 // memoryFile is where the process at the place "frugal" may report its memory.
 func (p *processes) memoryFile() string { return filepath.Join(p.dirs, "memory") }
 
-// surroundingsOf returns the surroundings for a place.
+// surroundingsOf returns the surroundings for a place other than plain.
 func (p *processes) surroundingsOf(where place) (s surroundings, err error) {
-	switch where {
-	case frugal:
+	if where == frugal {
 		s.env = []string{"GOGC=10", memoryFileKey + "=" + p.memoryFile()}
-		return s, nil
-	case plain:
 		return s, nil
 	}
 	for i, a := range p.aspects {

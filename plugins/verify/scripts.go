@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -14,6 +15,9 @@ const (
 	upgrade        = "upgrade"
 	upgradeAnswers = "upgrade-answers"
 )
+
+// parallelScriptsMax bounds the memory. Each script has two processes at a time, and most of its time goes into starting them.
+const parallelScriptsMax = 8
 
 // readScript lets Options.Script choose the checks.
 func (v *verifier) readScript() (err error) {
@@ -54,7 +58,7 @@ func checkUpgradeAnswers(ctx context.Context, v *verifier, _ [][]byte) (string, 
 
 // runScripts replays Options.Script, or else searches for a script that fails and shrinks it.
 func (v *verifier) runScripts(ctx context.Context, old script.Start, search func(script.Runner, context.Context, uint64, int) error) (detail string, err error) {
-	r := script.Runner{New: v.player, Old: old, DropFields: v.o.DropFields, Commands: v.o.Corpus}
+	r := script.Runner{New: v.player, Old: old, DropFields: v.o.DropFields, Commands: v.o.Corpus, Parallel: min(runtime.GOMAXPROCS(0), parallelScriptsMax)}
 	if v.script != nil {
 		detail, err = fmt.Sprintf("%d steps", len(v.script)), r.Play(ctx, v.script)
 	} else {
@@ -83,7 +87,7 @@ func (p *processes) player(ctx context.Context) (script.Player, error) {
 // player is that of the version under test. Its scripts may send commands that no other check sends.
 func (v *verifier) player(ctx context.Context) (script.Player, error) {
 	p, err := v.processes.player(ctx)
-	p.Opened.Commands, p.Opened.Next = v.unsent.watching(p.Opened.Commands), v.unsent.watching(p.Opened.Next)
+	p.Opened.Commands, p.Opened.Next = v.watching(p.Opened.Commands), v.watching(p.Opened.Next)
 	return p, err
 }
 

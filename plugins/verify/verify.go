@@ -26,6 +26,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -288,6 +289,7 @@ type verifier struct {
 	opened    fsm.Opened    // by a process that has ended
 	source    analysis
 	unsent    unsent
+	striking  sync.Mutex // for unsent, while scripts run
 	commands  [][]byte
 	queries   [][]byte
 	// unequal: equal states write different snapshots, so the checks do not compare

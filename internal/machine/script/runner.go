@@ -31,6 +31,8 @@ type Runner struct {
 	DropFields []string
 	// Commands, if set, replace the machine's own examples.
 	Commands [][]byte
+	// Parallel is how many scripts a search runs at once. Above 1, New and Old must be safe for concurrent use.
+	Parallel int
 }
 
 var (

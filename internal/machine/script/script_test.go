@@ -139,6 +139,18 @@ func TestFaultsAreFoundShrunkAndReplayed(t *testing.T) {
 	}
 }
 
+func TestParallelSearchReportsTheSameFault(t *testing.T) {
+	for _, fault := range []string{"retry", "deadline", "end", "forgets"} {
+		for seed := range uint64(5) {
+			want := Runner{New: leases(fault)}.Search(t.Context(), seed, 3000)
+			got := Runner{New: leases(fault), Parallel: 8}.Search(t.Context(), seed, 3000)
+			if want == nil || fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Errorf("%s, seed %d: one script at a time gives\n%v\nand eight give\n%v", fault, seed, want, got)
+			}
+		}
+	}
+}
+
 func TestCorrectMachinePasses(t *testing.T) {
 	alone, upgraded := Runner{New: leases("")}, Runner{New: leases(""), Old: leases("")}
 	if err := errors.Join(alone.Search(t.Context(), 1, 5000), upgraded.Search(t.Context(), 1, 5000), upgraded.SearchDifference(t.Context(), 1, 5000)); err != nil {

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -14,7 +17,7 @@ import (
 // Search runs scripts that a seed decides, with so many commands in all, until one fails. With Old, each
 // script has an upgrade, and no twin: versions may answer differently.
 func (r Runner) Search(ctx context.Context, seed uint64, commands int) error {
-	return eachScript(seed, commands, func(w *writer) error {
+	return r.eachScript(seed, commands, func(w *writer) error {
 		return r.perform(ctx, r.Old == nil, func(x *run) error { return w.write(ctx, x) })
 	})
 }
@@ -23,7 +26,7 @@ func (r Runner) Search(ctx context.Context, seed uint64, commands int) error {
 // from the old version, like those of today's clients.
 func (r Runner) SearchDifference(ctx context.Context, seed uint64, commands int) error {
 	old := Runner{Old: r.Old, Commands: r.Commands, New: func(ctx context.Context) (Player, error) { return r.start(ctx, true) }}
-	return eachScript(^seed, commands, func(w *writer) error {
+	return r.eachScript(^seed, commands, func(w *writer) error {
 		err := old.perform(ctx, false, func(x *run) error { return w.write(ctx, x) })
 		if f, ok := errors.AsType[*Failure](err); ok {
 			return fmt.Errorf("%w: %w", ErrOld, f.Err)
@@ -34,22 +37,44 @@ func (r Runner) SearchDifference(ctx context.Context, seed uint64, commands int)
 	})
 }
 
-// eachScript passes over the scripts on which the old version fails, unless these are all: an upgrade is
-// often meant to mend that.
-func eachScript(seed uint64, commands int, try func(*writer) error) (err error) {
+// eachScript returns the error of the first script that fails, however many run at once. It passes over the scripts on which
+// the old version fails, unless these are all: an upgrade is often meant to mend that.
+func (r Runner) eachScript(seed uint64, commands int, try func(*writer) error) error {
 	lengths := [...]int{20, 50, 100, 100, 300} // a short script is the quickest to shrink
-	passed := false
+	var writers []*writer
 	for i := 0; commands > 0; i++ {
 		w := &writer{random: rand.New(rand.NewPCG(seed, uint64(i))), commands: min(commands, lengths[i%len(lengths)])}
-		if err = try(w); err != nil && !errors.Is(err, ErrOld) {
-			return err
-		}
-		commands, passed = commands-w.commands, passed || err == nil
+		writers, commands = append(writers, w), commands-w.commands
 	}
-	if passed {
+	isFault := func(err error) bool { return err != nil && !errors.Is(err, ErrOld) }
+	errs := make([]error, len(writers))
+	var taken atomic.Int64
+	var found atomic.Bool
+	work := func() {
+		for !found.Load() { // a script that is taken is always run, so none before a fault is left out
+			i := int(taken.Add(1) - 1)
+			if i >= len(writers) {
+				return
+			}
+			errs[i], writers[i] = try(writers[i]), nil
+			if isFault(errs[i]) {
+				found.Store(true)
+			}
+		}
+	}
+	var others sync.WaitGroup
+	for range r.Parallel - 1 {
+		others.Go(work)
+	}
+	work()
+	others.Wait()
+	if i := slices.IndexFunc(errs, isFault); i >= 0 {
+		return errs[i]
+	}
+	if len(errs) == 0 || slices.Contains(errs, nil) {
 		return nil
 	}
-	return err
+	return errs[len(errs)-1]
 }
 
 // A writer makes one script while it runs, so that its steps can depend on the state.
