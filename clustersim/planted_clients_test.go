@@ -21,6 +21,7 @@ func TestWrongAnswersAreFound_extended(t *testing.T) {
 		{"a new history has a cause", 1, []plan.Step{later("secret restore")}},
 		{"time never runs backwards", 1, []plan.Step{always("time runs backwards")}},
 		{"linearizable", 1, []plan.Step{always("wrong sums")}},
+		{"linearizable|time never runs backwards", 5, []plan.Step{always("followers ask nobody")}}, // a stale read misses a command, or only a tick
 		{"a read is true", 1, []plan.Step{always("reads miss writes")}},
 		{"exactly once", 1, []plan.Step{always("engine repeats commands")}},
 		{"what did not happen never shows", 1, []plan.Step{always("engine refuses, and commits")}},

@@ -2,8 +2,10 @@ package raftengine
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/raftengine/internal/candidacy"
 	"github.com/hashicorp/raft"
 )
@@ -25,6 +27,56 @@ import (
 //
 // raft would accept any snapshot, and wait for its bytes without end (install.go).
 
+// toldCommit is a commit index that the leader has named for a read. raft's own requests would bring it only with the next
+// entry, or after CommitTimeout. So the follower gives its raft a request that the leader could have sent.
+type toldCommit struct {
+	wake   chan struct{}                // buffers one signal for the method "admit"
+	newest atomic.Pointer[leaderCommit] // nil once raft has got all of it
+}
+
+// leaderCommit says that the log of a term's leader is committed up to an index.
+type leaderCommit struct {
+	leader      raft.ServerID
+	term, index uint64
+}
+
+// raise is called by one goroutine. Replies may overtake each other.
+func (c *toldCommit) raise(to leaderCommit) {
+	if old := c.newest.Load(); old == nil || old.id().Before(to.id()) {
+		c.newest.Store(&to)
+		notify.Poke(c.wake)
+	}
+}
+
+func (c *leaderCommit) id() entryID { return entryID{Term: c.term, Index: c.index} }
+
+// onAppend is called when the log has grown. The entries may have been committed before they arrived.
+func (c *toldCommit) onAppend() {
+	if c.newest.Load() != nil {
+		notify.Poke(c.wake)
+	}
+}
+
+// request returns the request that commits as much as possible of a log with the given end, or nil if that is no more
+// than "known". Only a log that ends in the leader's term is certain to be a prefix of the leader's.
+func (c *toldCommit) request(end entryID, known uint64) *raft.AppendEntriesRequest {
+	told := c.newest.Load()
+	if told == nil {
+		return nil
+	}
+	if told.index <= known || !end.Before(told.id()) {
+		c.newest.CompareAndSwap(told, nil)
+	}
+	commit := min(told.index, end.Index)
+	if end.Term != told.term || commit <= known {
+		return nil
+	}
+	return &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(told.leader), Addr: []byte(told.leader)},
+		Term:      told.term, PrevLogEntry: end.Index, PrevLogTerm: end.Term, LeaderCommitIndex: commit,
+	}
+}
+
 // admit runs until the replica stops. Requests that are open then get no answer, and end when the
 // transport closes. After an answer the transport would read the connection's next request, while
 // raft may still read a snapshot from it.
@@ -33,6 +85,10 @@ func (e *replica) admit() {
 		select {
 		case rpc := <-e.trans.net.Consumer():
 			e.admitOne(rpc)
+		case <-e.reads.commit.wake:
+			if req := e.reads.commit.request(e.store.lastStored(), e.raft.Load().CommitIndex()); req != nil {
+				e.admitOne(raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)})
+			}
 		case <-e.Stopping():
 			return
 		}

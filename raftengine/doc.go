@@ -15,7 +15,7 @@
 // The additions that stand by themselves are packages in internal: journallog
 // (the default log store), oldstore (raft-wal and raft-boltdb), snapstore (snapshots), repair
 // (damaged entries, and the votes of a replica that has lost some), candidacy (candidates that raft would
-// refuse), idle (heartbeats and timers) and traced (engine.Config.Trace).
+// refuse), idle (heartbeats and timers), followerread (reads at followers) and traced (engine.Config.Trace).
 //
 // # What it uses of raft, and what it does not
 //

@@ -13,7 +13,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine/internal/candidacy"
+	"github.com/diarchy/diarchy/raftengine/internal/followerread"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
@@ -108,7 +110,10 @@ func New(ctx context.Context, c engine.Config) (engine.Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("engine raft: %w", err)
 	}
-	return e, nil
+	if e.set.stock {
+		return e, nil
+	}
+	return followerReplica{e}, nil
 }
 
 func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) {
@@ -160,6 +165,11 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.reach.alarm = make(chan struct{}, 1)
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { notify.Poke(e.feedWake) })
 	e.reads.waiting = enginekit.NewReads(func() { notify.Poke(e.readWake) })
+	e.reads.atFollower = followerread.New(followerReplica{e}, 2*set.heartbeat, func() { notify.Poke(e.readWake) })
+	clusterLevel, nodeLevel := c.ClusterLevel, c.Level
+	e.reads.mayAsk = func() bool { return level.PeersKnow(level.QuorumReads, clusterLevel, nodeLevel) }
+	e.reads.fence = c.IsFenced
+	e.reads.commit.wake = make(chan struct{}, 1)
 	return e
 }
 

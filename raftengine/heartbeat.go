@@ -56,19 +56,19 @@ func (t *transport) probe(to raft.Server, term uint64, failed func()) {
 
 // idleReplica implements idle.Replica.
 type idleReplica struct {
-	e *replica
+	followerReplica
 	t *transport
 }
 
-func (r idleReplica) LedTerm() uint64      { return r.e.ledTerm() }
-func (r idleReplica) IsTransferring() bool { return r.e.transferring.Load() }
+func (r idleReplica) LedTerm() uint64      { return r.replica.ledTerm() }
+func (r idleReplica) IsTransferring() bool { return r.replica.transferring.Load() }
 func (r idleReplica) StorageHangs() bool   { return r.t.gate.held() }
 func (r idleReplica) AwaitStorage() error  { return r.t.gate.pass() }
 func (r idleReplica) ReadRound() uint64    { return r.t.peers.stamp() }
 func (r idleReplica) ReadWaits() bool      { return r.t.peers.roundWaiting() }
 
 func (r idleReplica) Followers() int {
-	c, _ := r.e.confs.latest()
+	c, _ := r.replica.confs.latest()
 	return len(c.conf.Servers) - 1
 }
 
@@ -81,6 +81,6 @@ func (r idleReplica) IsUpToDate(id raft.ServerID, term uint64) bool {
 	return r.t.peers.isUpToDate(id, term, r.t.logEnd.last())
 }
 
-func (r idleReplica) LeaderEnded(v idle.Vacancy) { r.e.onLeaderEnded(v) }
+func (r idleReplica) LeaderEnded(v idle.Vacancy) { r.replica.onLeaderEnded(v) }
 
 func (r idleReplica) NoteSilent(id raft.ServerID) { r.t.peers.heartbeat(id, false, 0, 0) }

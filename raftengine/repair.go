@@ -17,7 +17,11 @@ func (e *replica) openHealer(c *engine.Config) (err error) {
 		Replica: healedReplica{e}, Log: healedLog{raftStable{e.store}}, Disk: disk, Snapshots: e.snaps,
 		Streams: c.Streams, Group: c.Group, Seed: vsr.Seed(c.Cluster, c.Group.ID), Stock: e.set.stock, Logger: e.log,
 	})
-	e.store.repair, e.store.onEnd = e.healer.RepairEntry, e.healer.LostEnd.OnAppend
+	e.store.repair = e.healer.RepairEntry
+	e.store.onEnd = func(end entryID) error {
+		e.reads.commit.onAppend()
+		return e.healer.LostEnd.OnAppend(end)
+	}
 	return err
 }
 

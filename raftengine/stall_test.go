@@ -182,11 +182,12 @@ func (r *stallRun) interruptVote(victim *node) {
 	}
 }
 
-// work writes and reads through each replica that takes itself for the leader. It waits for no outcome of a write.
+// work writes and reads through each replica that takes itself for the leader, and reads through the others. It waits for no outcome of a write.
 func (r *stallRun) work() {
 	for range 1 + r.rng.IntN(2) {
 		for _, n := range r.Nodes {
 			if n.E.Status().Role != engine.RoleLeader {
+				r.readAtFollower(n)
 				continue
 			}
 			r.number++
@@ -199,6 +200,20 @@ func (r *stallRun) work() {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// readAtFollower does not wait for the read.
+func (r *stallRun) readAtFollower(n *node) {
+	if n.E.set.stock {
+		return
+	}
+	r.collectOutcomes()
+	acked := r.newest
+	followerReplica{n.E}.ReadIndexAtFollower(func(at engine.Position, err error) {
+		if err == nil && at < acked {
+			r.T.Errorf("follower %s confirms a read at %d, after a command at %d was acknowledged", n.ID, at, acked)
+		}
+	})
 }
 
 // compact makes replicas that are behind need a snapshot.

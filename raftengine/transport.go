@@ -115,7 +115,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
 	}))
 	if !t.stock {
-		t.idle = idle.Join(idleReplica{e, t}, c.Group, c.Streams, e.set.heartbeat, log)
+		t.idle = idle.Join(idleReplica{followerReplica{e}, t}, c.Group, c.Streams, e.set.heartbeat, log)
 		t.election.holdTimer = t.idle.HoldElectionTimer
 	}
 	return t, nil

@@ -118,6 +118,9 @@ func (e *replica) step(a *arrival) {
 	if e.conf.Withhold != nil && asksForSnapshot(a.message.Kind) && e.conf.Withhold() {
 		return // the peer will ask another replica
 	}
+	if e.conf.IsFenced != nil && asksForRead(a.message.Kind) && e.conf.IsFenced() {
+		return // the backup gives up, and its node forwards the read
+	}
 	if a.message.Kind == vsr.SnapshotOffer && !e.hasRoomFor(a.message.Snapshot) {
 		return // to the core the offer is lost, so it asks again
 	}
@@ -135,6 +138,8 @@ func (e *replica) step(a *arrival) {
 }
 
 func asksForSnapshot(k vsr.Kind) bool { return k == vsr.GetSnapshot || k == vsr.GetChunk }
+
+func asksForRead(k vsr.Kind) bool { return k == vsr.GetReadOp || k == vsr.CheckView }
 
 // onlyFromPrimary reports whether only the primary of a view sends messages of this kind.
 // Such a message shows that its sender still leads. Messages of other kinds do not: a

@@ -83,7 +83,7 @@ func (e *replica) startRound(r *enginekit.ReadRound, atBackup bool) {
 	case !atBackup:
 		err = e.core.ReadIndex(q.token)
 	case e.peersKnow(level.BackupReads):
-		err = e.core.ReadIndexAtBackup(q.token)
+		err = e.core.ReadIndexAtBackup(q.token, e.peersKnow(level.QuorumReads))
 	}
 	switch {
 	case err == nil:
@@ -97,10 +97,7 @@ func (e *replica) startRound(r *enginekit.ReadRound, atBackup bool) {
 
 // peersKnow reports whether all other nodes can decode the messages of a feature level.
 func (e *replica) peersKnow(l int) bool {
-	if now := e.conf.ClusterLevel; now != nil {
-		return now() >= l
-	}
-	return e.conf.Level == 0 || e.conf.Level >= l
+	return level.PeersKnow(l, e.conf.ClusterLevel, e.conf.Level)
 }
 
 // decide handles the core's answers. Each answer names the op that the reads of a round must see. If

@@ -74,6 +74,33 @@ func TestReadsTakeOneRoundTrip(t *testing.T) {
 	}
 }
 
+// Below its level, a backup among five voters reads without CheckView, which earlier releases cannot decode.
+func TestBackupAsksVotersFromTheLevel(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *cluster) {
+		var now, checks atomic.Int64
+		for _, n := range c.Nodes {
+			n.Config.ClusterLevel = func() int { return int(now.Load()) }
+			n.Config.Trace = func(e engine.TraceEvent) {
+				if e.Name == "CheckView" {
+					checks.Add(1)
+				}
+			}
+		}
+		c.Start()
+		lead := c.Leader()
+		backup := c.Others(lead)[0]
+		backup.Host.UntilThrough(lead.Write("a"))
+		for _, l := range []int64{level.QuorumReads - 1, level.QuorumReads} {
+			now.Store(l)
+			result := make(chan error, 1)
+			backup.E.ReadIndexAtFollower(func(_ engine.Position, err error) { result <- err })
+			if err := <-result; err != nil || checks.Load() > 0 != (l == level.QuorumReads) {
+				t.Errorf("level %d: %d events of CheckView, error %v", l, checks.Load(), err)
+			}
+		}
+	})
+}
+
 // TestBackupReadsWaitForTheLevel: earlier releases cannot decode a backup's question.
 func TestBackupReadsWaitForTheLevel(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -100,4 +127,28 @@ func TestBackupReadsWaitForTheLevel(t *testing.T) {
 			t.Errorf("at the level: %v", err)
 		}
 	})
+}
+
+// With three voters the backup sends GetReadOp, and with five CheckView.
+func TestFencedPrimaryGivesBackupsNoPosition(t *testing.T) {
+	for _, voters := range []int{3, 5} {
+		bubble(t, voters, func(t *testing.T, c *cluster) {
+			var fenced atomic.Pointer[node]
+			for _, n := range c.Nodes {
+				n.Config.IsFenced = func() bool { return fenced.Load() == n }
+			}
+			c.Start()
+			lead := c.Leader()
+			backup := c.Others(lead)[0]
+			backup.Host.UntilThrough(lead.Write("a"))
+			for _, n := range []*node{nil, lead} {
+				fenced.Store(n)
+				result := make(chan error, 1)
+				backup.E.ReadIndexAtFollower(func(_ engine.Position, err error) { result <- err })
+				if err := <-result; (n == nil) != (err == nil) {
+					t.Errorf("%d voters, fenced: %t: %v", voters, n != nil, err)
+				}
+			}
+		})
+	}
 }

@@ -50,7 +50,7 @@ func describeMessage(kind engine.TraceKind, peer engine.NodeID, m *vsr.Message) 
 	switch m.Kind {
 	case vsr.Prepare, vsr.PrepareOK:
 		e.Purpose = engine.PurposeReplication
-	case vsr.Commit, vsr.CommitOK, vsr.GetReadOp, vsr.ReadOp:
+	case vsr.Commit, vsr.CommitOK, vsr.GetReadOp, vsr.ReadOp, vsr.CheckView, vsr.ViewOK:
 		e.Purpose = engine.PurposeHeartbeat
 	case vsr.StartViewChange, vsr.DoViewChange, vsr.Notice, vsr.StartView, vsr.GetView, vsr.Progress, vsr.HandOver:
 		e.Purpose = engine.PurposeElection

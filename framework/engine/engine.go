@@ -152,6 +152,7 @@ type FollowerReader interface {
 	// ReadIndexAtFollower is like AsyncReader.ReadIndexAsync, but works on any replica that follows a
 	// leader, and on the leader too. The position may be one that this replica has not announced yet.
 	// If the replica cannot get a position now, the error is ErrNotLeader, and the host asks the leader.
+	// The leader heeds Config.IsFenced.
 	ReadIndexAtFollower(done func(Position, error))
 }
 
@@ -426,6 +427,10 @@ type Config struct {
 	// replicas, because its machine's state is known to be wrong. It is quick, and may be
 	// nil.
 	Withhold func() bool
+	// IsFenced returns true while this node must acknowledge nothing, for example because the group was recovered without it.
+	// A FollowerReader that leads then gives followers no position. ReadIndex is not affected. It is quick, may call
+	// Engine.Status, and may be nil.
+	IsFenced func() bool
 	// ShortOfMemory and ShortOfDisk return true while the node is short of these. The engine should
 	// then keep as little as it can, in its caches and of the entries before its snapshots. ShortOfDisk
 	// is also true while another replica has no room for those entries, or they hold on to too many deployed programs.

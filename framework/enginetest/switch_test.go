@@ -3,7 +3,6 @@ package enginetest
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -87,12 +86,7 @@ func TestProgressInSwitch_extended(t *testing.T) {
 
 // runSwitched runs every second case.
 func runSwitched(t *testing.T, from, to Start, half int) {
-	s := Start{Skip: func(name string) string {
-		if strings.HasPrefix(name, "EngineFollowerReads") && strings.HasSuffix(t.Name(), "raft") {
-			return "raft does not implement engine.FollowerReader"
-		}
-		return enginerig.Busiest(name)
-	}}
+	s := Start{Skip: enginerig.Busiest}
 	var missed atomic.Int64
 	t.Cleanup(func() {
 		if missed.Load() > 3 { // a case's first fault can come before the seal

@@ -171,6 +171,8 @@ const (
 	HistoryRight = 10
 	// Seeds: a log entry gives a state machine a secret seed for its identifiers and random numbers, and snapshots have it.
 	Seeds = 10
+	// QuorumReads: for a read, a follower may ask other voters for their terms. On raft, it may ask its leader for the read index.
+	QuorumReads = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins
@@ -183,4 +185,13 @@ func Check(what string, l int) error {
 		return fmt.Errorf("%s is at feature level %d, and this release works at levels from %d: upgrade with a release in between first", what, l, Min)
 	}
 	return nil
+}
+
+// PeersKnow reports whether the engines on all other nodes can decode the messages of level l. The other arguments are
+// ClusterLevel and Level of engine.Config.
+func PeersKnow(l int, clusterLevel func() int, nodeLevel int) bool {
+	if clusterLevel != nil {
+		return clusterLevel() >= l
+	}
+	return nodeLevel == 0 || nodeLevel >= l
 }

@@ -47,6 +47,10 @@ const (
 	DefectLateJoin                      // D15: a joiner trusts any StartView that calls it a learner
 	DefectRecoveryBehindSnapshot        // a recovering replica adopts an answer that is older than the snapshot that it has installed
 	DefectStaleChange                   // installing a snapshot leaves the op of a superseded membership change behind
+	DefectAnyViewOK                     // D27: a backup does not compare the nonce of another backup's ViewOK
+	DefectLaterVoter                    // D27: a voter answers a CheckView of a view that it has left
+	DefectNoVoterCheck                  // D27: a backup takes the primary's ViewOK for a confirmation
+	DefectLearnerCounts                 // D27: a learner counts itself for its own read
 	defectCount
 )
 
@@ -59,7 +63,7 @@ var defectNames = [defectCount]string{
 	"InstallDropsTail", "ExactTargets", "DeadExecute", "SelfRecovery", "NewVoterNack", "InstallRewritesLog",
 	"AbdicatedStartView", "NackBesideDamage", "EpochWithoutQuorum", "OldEpochVote", "UncertainStartView", "SkipFsync", "AckBeforeQuorum",
 	"NackTooFew", "Sessionless", "OldAnswer", "AnyReadOp", "CountedNonce", "AnyTwo",
-	"LaterCommit", "LateJoin", "RecoveryBehindSnapshot", "StaleChange",
+	"LaterCommit", "LateJoin", "RecoveryBehindSnapshot", "StaleChange", "AnyViewOK", "LaterVoter", "NoVoterCheck", "LearnerCounts",
 }
 
 func (d Defect) String() string {

@@ -142,7 +142,7 @@ func FuzzStep(f *testing.F) {
 				r.Propose(vsr.Batch{Kind: vsr.KindUser, Count: 1, Body: []byte{1}})
 			case 2:
 				token := uint64(s.next(9))
-				_, _ = r.ReadIndex(token), r.ReadIndexAtBackup(token)
+				_, _ = r.ReadIndex(token), r.ReadIndexAtBackup(token, token%2 == 0)
 			default:
 				m := s.message()
 				r.Step(&m)

@@ -13,7 +13,7 @@ var handlers = [phaseCount][kindCount]handler{
 		GetState: onGetState, NewState: onNewState, GetEntries: onGetEntries, Entries: onEntries,
 		GetSnapshot: onGetSnapshot, SnapshotOffer: onSnapshotOffer, GetChunk: onGetChunk, Chunk: onChunk,
 		Recovery: onRecovery, GetProof: onGetProof, Proof: onProof, EpochAhead: onEpochAhead,
-		GetReadOp: onGetReadOp, ReadOp: onReadOp,
+		GetReadOp: onGetReadOp, ReadOp: onReadOp, CheckView: onCheckView, ViewOK: onViewOK,
 	},
 	ViewChange: {
 		Prepare: onLaterView, Commit: onLaterView,

@@ -13,7 +13,7 @@ func (r *Replica) tickNormal() {
 		r.tickLearner()
 	}
 	if r.phase == Normal {
-		r.tickQuestions()
+		r.reads.questions.tick(r)
 		r.tickRepair()
 		r.tickFetch()
 	}

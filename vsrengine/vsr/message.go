@@ -35,6 +35,8 @@ const (
 	EpochAhead            // your epoch has ended; the current configuration is Members
 	GetReadOp             // backup: which op must a read see that has arrived before this message was sent?
 	ReadOp                // primary: the read with this Nonce must see the ops up to Commit, which are committed
+	CheckView             // backup, for a read: are you still in View?
+	ViewOK                // voter: I was in View after the CheckView with this Nonce was sent; the primary adds its Commit
 	kindCount
 )
 
@@ -42,6 +44,7 @@ var kindNames = [kindCount]string{
 	"Invalid", "Prepare", "PrepareOK", "Commit", "CommitOK", "StartViewChange", "DoViewChange", "Notice", "StartView",
 	"GetView", "Progress", "HandOver", "GetState", "NewState", "GetEntries", "Entries", "GetSnapshot", "SnapshotOffer",
 	"GetChunk", "Chunk", "Recovery", "RecoveryResponse", "GetProof", "Proof", "EpochAhead", "GetReadOp", "ReadOp",
+	"CheckView", "ViewOK",
 }
 
 func (k Kind) String() string {

@@ -11,9 +11,9 @@ import (
 // answered by the next tick. For reads at backups, see backupread.go.
 
 type reads struct {
-	waiting   []read     // they wait until a round can begin
-	inRound   []read     // their rounds are under way; oldest first
-	questions []question // of a backup to its primary; oldest first
+	waiting   []read    // they wait until a round can begin
+	inRound   []read    // their rounds are under way; oldest first
+	questions questions // of a backup
 }
 
 // read is a read of the primary's owner, or the question of a backup.
@@ -25,7 +25,7 @@ type read struct {
 	op    Op     // read index of its round
 }
 
-func (q *reads) len() int { return len(q.waiting) + len(q.inRound) + len(q.questions) }
+func (q *reads) len() int { return len(q.waiting) + len(q.inRound) + len(q.questions.Open()) }
 
 // ReadIndex asks for the op that a linearizable read must wait for. The result comes in
 // Output.Reads with this token. If ReadIndex returns an error, no result follows.
@@ -131,5 +131,5 @@ func (r *Replica) failReads() {
 		}
 	}
 	q.inRound, q.waiting = q.inRound[:0], q.waiting[:0]
-	r.endQuestions(len(q.questions), 0, ErrNotPrimary)
+	q.questions.end(r, len(q.questions.Open()), 0, ErrNotPrimary)
 }

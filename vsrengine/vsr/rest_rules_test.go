@@ -64,7 +64,7 @@ func TestUnfinishedWorkPreventsRest(t *testing.T) {
 		"a snapshot":        {2, func(r *Replica) { r.fetch.snapshot = &Snapshot{} }},
 		"a missing entry":   {2, func(r *Replica) { r.backup.primaryHead = 1 }},
 		"a suspicion":       {2, (*Replica).suspect},
-		"a read":            {2, func(r *Replica) { _ = r.ReadIndexAtBackup(1) }},
+		"a read":            {2, func(r *Replica) { _ = r.ReadIndexAtBackup(1, true) }},
 		"a lost quorum":     {1, func(r *Replica) { r.prim.lostQuorum = true }},
 		"a hand-over":       {1, func(r *Replica) { r.prim.transfer.to = 2 }},
 		"a proof":           {1, func(r *Replica) { r.prim.proof.id = 4 }},

@@ -325,18 +325,19 @@ func verbPropose(c *cluster, d *datadriven.TestData) error {
 	return nil
 }
 
-// verbRead asks a primary for reads. With the argument "local" it asks a backup.
+// verbRead asks a primary for reads. With the argument "local" it asks a backup, and with "voters" a backup
+// that may ask the other voters.
 func verbRead(c *cluster, d *datadriven.TestData) error {
 	n, err := c.subject(d)
 	if err != nil {
 		return err
 	}
 	ask := n.core.ReadIndex
-	if d.HasArg("local") {
-		ask = n.core.ReadIndexAtBackup
+	if d.HasArg("local") || d.HasArg("voters") {
+		ask = func(token uint64) error { return n.core.ReadIndexAtBackup(token, d.HasArg("voters")) }
 	}
 	for _, name := range words(d)[1:] {
-		if name == "local" {
+		if name == "local" || name == "voters" {
 			continue
 		}
 		c.tokens = append(c.tokens, name)

@@ -173,7 +173,7 @@ func (w *world) propose(id vsr.ID, time int64) {
 
 func (w *world) read(m move) {
 	w.input(m.at, func(n *host) {
-		if token := w.reads + 1; n.core.ReadIndex(token) == nil || n.core.ReadIndexAtBackup(token) == nil {
+		if token := w.reads + 1; n.core.ReadIndex(token) == nil || n.core.ReadIndexAtBackup(token, true) == nil {
 			w.props().asked(token)
 			w.reads, w.readsHash = token, mixHash(w.readsHash, uint64(w.checks.reads[token]))
 		}

@@ -36,6 +36,7 @@ var searchScenarios = []searchScenario{
 	{"wipe", 2, 2, "join C, add C, tick, promote C, propose", "wipe C, tick, propose"},
 	{"deposed", 3, 2, "join D, add D, tick, pause A, timeout B", "promote D, propose, wipe D, heal, tick"},
 	{"five", 5, 2, "propose", "partition AE, propose, timeout B, propose, read, heal"},
+	{"five_reads", 5, 2, "join F, add F, tick, read E, partition AEF, timeout B, propose B", "heal, read E, read F"},
 	{"lost_change", 5, 1, "isolate E, propose, heal, partition AE, add F, timeout B, propose B, propose B, snapshot, propose B, snapshot",
 		"heal, tick, tick"},
 	{"lost_tail", 5, 2, "partition AE, propose, propose, timeout B, propose B, propose B, snapshot", "heal, tick"},

@@ -120,6 +120,10 @@ var foundWithOneDeviation = map[vsr.Defect]string{
 	vsr.DefectAnyReadOp:              "slow_reads/disk",
 	vsr.DefectCountedNonce:           "slow_reads/disk",
 	vsr.DefectAnyTwo:                 "five/disk",
+	vsr.DefectAnyViewOK:              "five_reads/disk",
+	vsr.DefectLaterVoter:             "five_reads/disk",
+	vsr.DefectNoVoterCheck:           "five_reads/disk",
+	vsr.DefectLearnerCounts:          "five_reads/disk",
 }
 
 var foundWithTwoDeviations = map[vsr.Defect]string{

@@ -39,6 +39,7 @@ func Answers() []world.Kind {
 		wrappingVSR("early answers always count", func(e engine.Engine, _ engine.Host) engine.Engine {
 			return hastyLeader{e, e.(engine.FollowerReader)}
 		}),
+		wrappingVSR("followers ask nobody", func(e engine.Engine, _ engine.Host) engine.Engine { return hastyFollower{e} }),
 		{Kind: plan.Kind{Name: "kill n1"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) { w.Computers[0].Kill() }},
 		unannounced("secret destruction", func(ctx context.Context, c *client.Client) { _ = c.DestroyGroup(ctx, "g1", "g1") }),
 		unannounced("secret restore", func(ctx context.Context, c *client.Client) {
@@ -252,6 +253,13 @@ type hastyLeader struct {
 
 func (e hastyLeader) ReadIndexAsync(done func(engine.Position, error)) {
 	e.Engine.(engine.AsyncReader).ReadIndexAsync(func(_ engine.Position, err error) { done(0, err) })
+}
+
+// hastyFollower takes what it knows to be committed for the read index.
+type hastyFollower struct{ engine.Engine }
+
+func (e hastyFollower) ReadIndexAtFollower(done func(engine.Position, error)) {
+	done(e.Status().Commit, nil)
 }
 
 // wrappingVSR changes the engine vsr.

@@ -180,14 +180,14 @@ func (w *world) startRead(n *node) {
 	w.perform(n)
 }
 
-// startBackupRead asks any node for a read from its own state.
+// startBackupRead asks any node for a read from its own state. One in four is asked as below feature level 10.
 func (w *world) startBackupRead(n *node) {
 	if !w.reachable(n) {
 		return
 	}
 	w.reads++
 	w.counts.BackupReadsAsked++
-	if n.r.ReadIndexAtBackup(w.reads) != nil {
+	if n.r.ReadIndexAtBackup(w.reads, w.reads%4 != 0) != nil {
 		w.counts.BackupReadsRefused++
 		return
 	}

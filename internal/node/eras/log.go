@@ -161,10 +161,11 @@ func (l *Log) ReadsAtFollowers() bool {
 }
 
 // Read is engine.AsyncReader or engine.FollowerReader, for any engine. Only an engine that is neither heeds ctx.
+// A position at a follower may be unsettled: see WatchSeal.
 func (l *Log) Read(ctx context.Context, atFollower bool, done func(engine.Position, error)) {
 	e := l.row.Load().now
 	answer := func(at engine.Position, err error) {
-		if err != nil || e.isSettled(at) {
+		if err != nil || e.isSettled(at) || atFollower && e.sealed() == 0 {
 			done(e.readAnswer(at, err))
 			return
 		}
@@ -187,6 +188,13 @@ func (l *Log) Read(ctx context.Context, atFollower bool, done func(engine.Positi
 	} else {
 		go func() { answer(e.engine.ReadIndex(ctx)) }()
 	}
+}
+
+// WatchSeal returns a function that reports whether the present era has been sealed. A follower may not know of a switch
+// before it sees the seal. So its read counts only if the era in which it began has no seal when the host has reached its position.
+func (l *Log) WatchSeal() (isSealed func() bool) {
+	e := l.row.Load().now
+	return func() bool { return e.sealed() != 0 }
 }
 
 // Entries implements engine.Engine. An answer has entries of one era.

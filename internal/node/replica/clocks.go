@@ -20,6 +20,11 @@ const restoreSetsBack = 5 * time.Second
 // now returns the cluster's time, and whether this replica may acknowledge requests.
 func (c *GroupConfig) now() (time.Time, bool) { return c.ClusterTime(c.Now()) }
 
+func (c *GroupConfig) isFenced() bool {
+	_, ok := c.now()
+	return !ok
+}
+
 // Time is the group's time, as far as this replica has applied the log.
 func (g *Group) Time() time.Time {
 	_, _, groupTime, _ := g.a.progress.Get()

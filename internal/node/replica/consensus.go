@@ -65,7 +65,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		}
 		conf := engine.Config{
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
-			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, Retain: s.retention.forEngine(),
+			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, IsFenced: cfg.isFenced, Retain: s.retention.forEngine(),
 			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), OriginalLevel: cfg.CreatedLevel, Options: e.Options,
 			ShortOfMemory: shortOfMemory, ShortOfDisk: s.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
@@ -141,6 +141,9 @@ func (c *consensus) readsAtFollowers() bool { return c.log.ReadsAtFollowers() }
 func (c *consensus) readIndexAtFollower(ctx context.Context, done func(engine.Position, error)) {
 	c.askWithin(ctx, true, done)
 }
+
+// watchSeal is eras.Log.WatchSeal.
+func (c *consensus) watchSeal() (isSealed func() bool) { return c.log.WatchSeal() }
 
 // askWithin passes on the engine's answer, or an error when ctx ends.
 func (c *consensus) askWithin(ctx context.Context, atFollower bool, done func(engine.Position, error)) {

@@ -333,7 +333,7 @@ func (g *Group) relayChanges(ctx context.Context) {
 		g.consensus.turns.SetLeads(s.Role == engine.RoleLeader)
 		g.proposer.follows.Store(s.Role != engine.RoleLeader)
 		g.a.valves.wake()
-		g.following.pays.Store(g.consensus.readsAtFollowers() && oneQuestionIsEnough(&s, g.cfg.Self))
+		g.following.pays.Store(g.consensus.readsAtFollowers() && followsLeader(&s, g.cfg.Self))
 		g.changes.Raise()
 		select {
 		case <-c:

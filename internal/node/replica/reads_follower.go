@@ -10,13 +10,10 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// A follower serves a linearizable read by asking the leader for a position, and waiting until its own
+// A follower serves a linearizable read by asking its engine for a position, and waiting until its own
 // machine has applied that. This takes one round trip, and a forwarded read takes two. It is only a short
 // cut: whatever goes wrong, the read is left to the leader.
 const (
-	// oneQuestionVoters is the largest group in which the leader and one more voter overlap with every
-	// majority. In a larger one the leader must ask others, so forwarding is as quick.
-	oneQuestionVoters = 4
 	// A follower waits for its machine as long as its question took, because forwarding would cost about
 	// that much more. But it waits at least applyWaitMin, which a busy machine needs now and then.
 	applyWaitMin = 10 * time.Millisecond
@@ -26,7 +23,7 @@ const (
 
 // followerReads decides whether a follower tries to serve linearizable reads.
 type followerReads struct {
-	pays atomic.Bool          // the engine can do it, and oneQuestionIsEnough
+	pays atomic.Bool          // the engine can do it, and followsLeader
 	rest atomic.Pointer[rest] // nil unless the follower was too slow
 }
 
@@ -36,10 +33,10 @@ type rest struct {
 	missed engine.Position
 }
 
-// oneQuestionIsEnough reports whether a replica is a follower that can confirm its leader with no other's help.
-func oneQuestionIsEnough(s *engine.Status, self engine.NodeID) bool {
-	m, member := s.Membership.Find(self)
-	return s.Role == engine.RoleFollower && s.Leader != "" && member && m.Suffrage == engine.Voter && s.Membership.Voters() <= oneQuestionVoters
+// followsLeader reports whether a replica is a member that knows the leader, and does not lead itself.
+func followsLeader(s *engine.Status, self engine.NodeID) bool {
+	_, member := s.Membership.Find(self)
+	return (s.Role == engine.RoleFollower || s.Role == engine.RoleLearner) && s.Leader != "" && member
 }
 
 // ReadsAsFollower reports whether QueryAsFollower is likely to be quicker than forwarding.
@@ -69,7 +66,7 @@ func (g *Group) QueryAsFollower(ctx context.Context, reads []service.ReadQuery, 
 	if len(reads) == 0 {
 		return
 	}
-	f := &followerBatch{caller: ctx, reply: done, asked: time.Now()}
+	f := &followerBatch{caller: ctx, reply: done, asked: time.Now(), isSealed: g.consensus.watchSeal()}
 	f.open.Store(int64(len(reads)))
 	f.readBatch = readBatch{g: g, reads: reads, done: f.answer, mayBlock: true}
 	f.ctx, f.cancel = context.WithTimeout(ctx, g.cfg.MachineStallAfter)
@@ -92,19 +89,23 @@ type followerBatch struct {
 	caller    context.Context
 	reply     func(i int, a service.Answer, err error)
 	asked     time.Time
+	isSealed  func() bool  // the group has left the engine that was asked
 	open      atomic.Int64 // reads without an answer
 }
 
-// serve asks the machine once it has applied the position that the leader has named.
+// serve asks the machine once it has applied the position that the engine has named.
 func (f *followerBatch) serve(at engine.Position, err error) {
 	g := f.g
 	if err == nil && g.a.progress.Position() < at {
 		ctx, cancel := context.WithTimeout(f.ctx, max(time.Since(f.asked), applyWaitMin))
 		err = g.a.progress.WaitAt(ctx, at) // a waiter ends the applier's gathering
 		cancel()
-		if err != nil && f.caller.Err() == nil {
+		if err != nil && f.caller.Err() == nil && !f.isSealed() {
 			g.following.rest.Store(&rest{time.Now().Add(followerRest), at})
 		}
+	}
+	if err == nil && f.isSealed() {
+		err = errors.New("the group has switched its engine") // the position says nothing about the next engine's commands
 	}
 	f.askUnless(err)
 }

@@ -29,13 +29,17 @@ func (e *askingEngine) ReadIndexAtFollower(done func(engine.Position, error)) {
 type askingFollower struct {
 	*rig
 	asking askingEngine
+	config engine.Config
+	fenced atomic.Bool
 }
 
 func newAskingFollower(t *testing.T) *askingFollower {
 	f := new(askingFollower)
 	f.rig = newRig(t, func(r *rig) {
 		r.cfg.Dir, r.engine.NotLeader, r.shared.ignoresTime = "", true, true
+		r.cfg.ClusterTime = func(now time.Time) (time.Time, bool) { return now, !f.fenced.Load() }
 		r.cfg.Engine.New = func(ctx context.Context, c engine.Config) (_ engine.Engine, err error) {
+			f.config = c
 			f.asking.Engine, err = r.engine.Driver().New(ctx, c)
 			return &f.asking, err
 		}
@@ -145,13 +149,50 @@ func TestQuarantinedFollowerLeavesReadsToTheLeader(t *testing.T) {
 	})
 }
 
-func TestOneQuestionIsEnoughUpToFourVoters(t *testing.T) {
-	s := engine.Status{Role: engine.RoleFollower, Leader: "a"}
-	s.Membership.Members = []engine.Member{{ID: "a"}, {ID: "learner", Suffrage: engine.Learner}}
-	for _, id := range []engine.NodeID{"b", "c", "d", "e"} {
-		s.Membership.Members = append(s.Membership.Members, engine.Member{ID: id})
-		if oneQuestionIsEnough(&s, "b") != (id != "e") || oneQuestionIsEnough(&s, "learner") || oneQuestionIsEnough(&s, "stranger") {
-			t.Errorf("wrong with %d voters", s.Membership.Voters())
+func TestEveryMemberThatFollowsALeaderReads(t *testing.T) {
+	members := []engine.Member{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "d"}, {ID: "e"}, {ID: "learner", Suffrage: engine.Learner}}
+	for _, c := range []struct {
+		self, leader engine.NodeID
+		role         engine.Role
+		want         bool
+	}{
+		{"b", "a", engine.RoleFollower, true},
+		{"learner", "a", engine.RoleLearner, true},
+		{"stranger", "a", engine.RoleLearner, false},
+		{"b", "", engine.RoleFollower, false},
+		{"b", "a", engine.RoleCandidate, false},
+		{"a", "a", engine.RoleLeader, false},
+	} {
+		s := engine.Status{Role: c.role, Leader: c.leader, Membership: engine.Membership{Members: members}}
+		if followsLeader(&s, c.self) != c.want {
+			t.Errorf("%+v", c)
 		}
 	}
+}
+
+// The follower has heard of no switch, and the old engine names the position of the seal. The next engine may have
+// acknowledged commands by then.
+func TestFollowerServesNoReadAtASeal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newAskingFollower(t)
+		f.commit()
+		f.leaderAnswers(time.Millisecond, 2, nil)
+		seal := binary.LittleEndian.AppendUint64([]byte("\x00diarchy era S"), 7)
+		time.AfterFunc(2*time.Millisecond, func() { f.engine.Append(engine.Entry{Kind: engine.KindControl, Data: seal}) })
+		if _, took, err := f.read(t.Context()); !errors.Is(err, engine.ErrNotLeader) || took != 2*time.Millisecond {
+			t.Errorf("after %s: %v", took, err)
+		}
+	})
+}
+
+func TestEngineKnowsOfTheFence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newAskingFollower(t)
+		for _, fenced := range []bool{true, false} {
+			f.fenced.Store(fenced)
+			if f.config.IsFenced() != fenced || f.g.ReadsAsFollower() == fenced {
+				t.Errorf("wrong while fenced is %t", fenced)
+			}
+		}
+	})
 }

@@ -188,7 +188,7 @@ func TestInvalidEncodingsAreRefused(t *testing.T) {
 		{"header of a snapshot", Item{Group: groupA, Message: &vsr.Message{Kind: vsr.SnapshotOffer, Snapshot: strange}}, nil},
 		{"bodies that no message needs", heartbeat, func(b []byte) []byte { le.PutUint32(b[12:], 5); return append(b, 1, 2, 3, 4, 5) }},
 		{"a body that is one byte short", entries(func(*vsr.Entry) {}), func(b []byte) []byte { le.PutUint32(b[12:], le.Uint32(b[12:])-1); return b[:len(b)-1] }},
-		{"kind", heartbeat, func(b []byte) []byte { b[headSize+16] = byte(vsr.ReadOp) + 1; return b }},
+		{"kind", heartbeat, func(b []byte) []byte { b[headSize+16] = byte(vsr.ViewOK) + 1; return b }},
 		{"no kind", heartbeat, func(b []byte) []byte { b[headSize+16] = 0; return b }},
 		{"unknown field", heartbeat, func(b []byte) []byte { b[headSize+18] |= 0x20; return b }},
 		{"long number", heartbeat, func(b []byte) []byte {
@@ -374,7 +374,7 @@ func TestInvalidMessagesAreNotAdded(t *testing.T) {
 	members := func(m vsr.Membership) *vsr.Message { return &vsr.Message{Kind: vsr.EpochAhead, Members: &m} }
 	for name, m := range map[string]*vsr.Message{
 		"no kind":      {},
-		"unknown kind": {Kind: vsr.ReadOp + 1},
+		"unknown kind": {Kind: vsr.ViewOK + 1},
 		"no body":      with(func(x *vsr.Entry) { x.Body, x.Size = nil, 9 }),
 		"short body":   with(func(x *vsr.Entry) { x.Size++ }),
 		"no checksum":  with(func(x *vsr.Entry) { x.Checksum = 0 }),
@@ -403,7 +403,7 @@ func TestInvalidMessagesAreNotAdded(t *testing.T) {
 }
 
 func TestKindsAreAllKnown(t *testing.T) {
-	if got := (vsr.ReadOp + 1).String(); got != fmt.Sprintf("Kind(%d)", vsr.ReadOp+1) {
+	if got := (vsr.ViewOK + 1).String(); got != fmt.Sprintf("Kind(%d)", vsr.ViewOK+1) {
 		t.Errorf("there is a new kind %s after EpochAhead: add it to message.go and docs/internals/vsr-formats.md", got)
 	}
 }

@@ -115,7 +115,7 @@ func (d *generator) record() *vsr.Record {
 // message returns a message whose bodies have at most bodyMax bytes.
 func (d *generator) message(bodyMax int) *vsr.Message {
 	m := &vsr.Message{
-		Kind: 1 + vsr.Kind(d.IntN(int(vsr.ReadOp))), From: vsr.ID(d.Uint64N(3)), To: vsr.ID(d.number()), View: vsr.View(d.number()),
+		Kind: 1 + vsr.Kind(d.IntN(int(vsr.ViewOK))), From: vsr.ID(d.Uint64N(3)), To: vsr.ID(d.number()), View: vsr.View(d.number()),
 		Target: vsr.View(d.number()), Op: vsr.Op(d.number()), Commit: vsr.Op(d.number()), Checksum: vsr.Checksum(d.number()), Seq: d.number(),
 		Nonce: vsr.Nonce{Hi: d.number(), Lo: d.number()},
 	}

@@ -106,7 +106,7 @@ type bodiesNeed struct {
 
 // message decodes the rest of a message after its group and kind, without the bodies.
 func (c *cursor) message(kind vsr.Kind, before *endpoints) (*vsr.Message, bodiesNeed) {
-	if kind == vsr.KindInvalid || kind > vsr.ReadOp {
+	if kind == vsr.KindInvalid || kind > vsr.ViewOK {
 		c.fail("the kind of a message is unknown")
 		return nil, bodiesNeed{}
 	}
@@ -213,7 +213,7 @@ func verifyHeaders(m *vsr.Message, seed uint64) string {
 // it.
 func encodable(m *vsr.Message) error {
 	switch {
-	case m.Kind == vsr.KindInvalid || m.Kind > vsr.ReadOp:
+	case m.Kind == vsr.KindInvalid || m.Kind > vsr.ViewOK:
 		return errors.New("its kind is unknown")
 	case len(m.Entries) > headersMax:
 		return fmt.Errorf("%d entries are more than %d: send them in parts", len(m.Entries), headersMax)

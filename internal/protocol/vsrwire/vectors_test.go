@@ -40,7 +40,7 @@ func vectors(t *testing.T) []vector {
 		framed(kind.String(), it)
 		everyKind = append(everyKind, Item{Group: groupB, Message: &vsr.Message{Kind: kind, From: vsr.ID(1 + kind/4), To: 2, View: 1, Data: []byte{byte(kind)}}})
 	}
-	for _, kind := range []vsr.Kind{vsr.GetReadOp, vsr.ReadOp} { // of feature level 4
+	for _, kind := range []vsr.Kind{vsr.GetReadOp, vsr.ReadOp, vsr.CheckView, vsr.ViewOK} { // of feature levels 4 and 10
 		framed(kind.String(), Item{Group: groupA, Message: full(kind)})
 	}
 	hello := &Hello{Group: groupA, From: 0xf1, To: 0xf2, Incarnation: vsr.Nonce{Hi: 3, Lo: 4}, Boot: 5, PipelineMax: 8, BatchBytesMax: 1 << 20, Recoveries: 6}

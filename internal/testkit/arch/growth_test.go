@@ -30,7 +30,7 @@ var larger = map[string]int{
 	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
-	"vsrengine/vsr.Replica":                 277,
+	"vsrengine/vsr.Replica":                 275,
 	"internal/lab/vsrsim.world":             136,
 
 	"client":                       44,

@@ -14,7 +14,7 @@ import (
 
 // pure are the packages whose behaviour must depend only on their input: replicated state
 // machines, the protocol core, and the life of a replica's machine.
-var pure = []string{"internal/node/replica/internal/life", "fsm/kv", "vsrengine/vsr"}
+var pure = []string{"internal/node/replica/internal/life", "fsm/kv", "vsrengine/vsr", "internal/protocol/readquorum"}
 
 // The function impure finds code whose result may depend on more than its input: on a clock, the
 // process's random source, the order of a map, or another goroutine.
@@ -188,19 +188,28 @@ func rootVar(e ast.Expr, info *types.Info) *types.Var {
 	}
 }
 
+// corePackages are the VSR core, and what it imports of this module.
+var corePackages = []string{"vsrengine/vsr", "internal/protocol/readquorum"}
+
 func TestProtocolCoreSharesNoState(t *testing.T) {
+	for _, dir := range corePackages {
+		checkSharesNoState(t, dir)
+	}
+}
+
+func checkSharesNoState(t *testing.T, dir string) {
 	all, set := tree(t)
-	p := all["vsrengine/vsr"]
+	p := all[dir]
 	if p == nil {
-		t.Fatal("vsrengine/vsr does not exist")
+		t.Fatal(dir, "does not exist")
 	}
 	var files []*ast.File
 	for _, f := range p.files {
 		files = append(files, f)
 	}
 	for path := range p.imports {
-		if !slices.Contains(coreImports, path) {
-			t.Errorf("vsrengine/vsr imports %s", path)
+		if !slices.Contains(coreImports, path) && !slices.Contains(corePackages, strings.TrimPrefix(path, module+"/")) {
+			t.Errorf("%s imports %s", dir, path)
 		}
 	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}

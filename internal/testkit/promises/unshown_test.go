@@ -54,7 +54,7 @@ var unshown = map[string]int{
 	"storage/memfs":                9,
 	"storage/sharedlog":            6,
 	"vsrengine":                    2,
-	"vsrengine/vsr":                173,
+	"vsrengine/vsr":                179,
 }
 
 func countUnshown(all, shown []string) map[string]int {

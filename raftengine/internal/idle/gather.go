@@ -53,6 +53,16 @@ func (g *gatherer[T]) add(item T, within time.Duration) {
 	}
 }
 
+// post sends an item at once, but in another goroutine. So a peer that does not read blocks no caller.
+func (g *gatherer[T]) post(item T) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting = append(g.waiting, item)
+	if !g.writing { // otherwise the writer takes it
+		go g.flush()
+	}
+}
+
 // touch sends a frame at once, even an empty one.
 func (g *gatherer[T]) touch() {
 	g.mu.Lock()

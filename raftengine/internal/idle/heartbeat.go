@@ -50,6 +50,10 @@ const (
 	beatOnce     beatKind = iota
 	beatStanding          // if raft's answer is a success, the leader need not repeat this heartbeat (standing.go)
 	beatEnds              // ends the group's standing heartbeats up to the one with this item's number; gets no answer
+	// From feature level 10: the questions of reads (questions.go).
+	beatAsksTerm
+	beatAsksIndex
+	beatAsksConfirmedIndex
 )
 
 // heartbeatAnswer is the answer of raft on the other replica, or the reason why raft did not
@@ -71,6 +75,7 @@ const (
 	noReplica                 // the node has no replica of that group and incarnation
 	notParticipating
 	standingEnded // the standing heartbeat with this number has ended
+	replied       // the answer to a question (questions.go)
 )
 
 var (
@@ -80,7 +85,7 @@ var (
 
 func (a *heartbeatAnswer) err() error {
 	switch a.kind {
-	case answeredByRaft:
+	case answeredByRaft, replied:
 		return nil
 	case noReplica:
 		return errNotHere

@@ -136,17 +136,27 @@ func (f *frame) ask() {
 			return
 		}
 		b := &f.beats[i]
-		a := heartbeatAnswer{kind: noReplica}
+		a, isReady := heartbeatAnswer{kind: noReplica}, true
 		g := f.hub.replica(b)
-		if g != nil {
+		switch {
+		case g == nil:
+		case b.kind == beatOnce || b.kind == beatStanding:
 			a = g.answerHeartbeat(f.from.from, b.term)
+		case b.kind <= beatAsksConfirmedIndex:
+			a, isReady = g.answerQuestion(f.from, b)
+		default:
+			a.kind = notParticipating
 		}
 		a.number = b.number
 		within := answerWithin
 		if f.left.Add(-1) == 0 {
 			within = 0
 		}
-		f.from.out.add(a, within)
+		if isReady {
+			f.from.out.add(a, within)
+		} else if within == 0 {
+			f.from.out.flush()
+		}
 		if b.kind == beatStanding && a.success && a.term == b.term {
 			g.keepReceived(f.from, b, a.run) // must follow out.add: keepReceived may end the standing heartbeat, and the end must not be sent before the answer
 		}

@@ -5,7 +5,7 @@
 //
 // Read idle.go first: what a replica calls, and what it must tell. Then hub.go and link.go (the shared
 // connections), standing.go (heartbeats that need no repetition), pace.go (the timers),
-// ended.go (a leader whose process has ended) and silent.go (one that is not heard).
+// ended.go (a leader whose process has ended), silent.go (one that is not heard) and questions.go (reads at followers).
 package idle
 
 import (
@@ -22,6 +22,7 @@ import (
 // Replica is what a Group must know of its replica. Any goroutine may call the methods. Only
 // AwaitStorage blocks.
 type Replica interface {
+	Responder
 	// LedTerm returns the term in which the replica leads, or 0.
 	LedTerm() uint64
 	// Changed returns a channel that is closed when LedTerm may have changed.
@@ -50,7 +51,7 @@ type Replica interface {
 // Group carries the heartbeats of one replica, and steers the timers of its raft.
 //
 // A nil Group leaves raft alone. All methods may be called on it, except those for the heartbeats that
-// it would send: Send, AnswerFromStanding and CountStanding.
+// it would send: Send, Ask, AnswerFromStanding and CountStanding.
 type Group struct {
 	replica Replica
 	hub     *hub

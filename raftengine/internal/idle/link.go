@@ -30,6 +30,7 @@ type link struct {
 	waiting      int           // number of heartbeats that wait for a connection
 	refused      int           // refusals in a row
 	refusedUntil time.Time     // until then, a peer that refused is not dialed again
+	dialedToAsk  time.Time     // when a question has last begun a dial
 }
 
 const (
@@ -64,6 +65,9 @@ type call struct {
 	err       error
 	ended     func() // called once, with the lock of the connection
 }
+
+// isPrompt reports whether the peer answers without asking others. A call for which it does not is never abandoned.
+func (x *call) isPrompt() bool { return x.heartbeat.kind != beatAsksConfirmedIndex }
 
 // ask sends a group's heartbeat and waits for the answer.
 func (l *link) ask(g *Group, term uint64, kind beatKind) (*call, error) {

@@ -15,7 +15,7 @@ import (
 //     set.
 //   - The map "standing" has the standing heartbeats (see standing.go) that are still valid.
 //   - The field "unanswered" counts the heartbeats without an answer, even if their callers
-//     have given up.
+//     have given up. It leaves out the questions that the peer does not answer at once.
 //   - While "unanswered" is above 0, the peer has been silent since silentSince.
 type linkConn struct {
 	link  *link
@@ -80,7 +80,7 @@ func (c *linkConn) exchange(x *call) error {
 			return x.err
 		case <-timer.C:
 			if time.Since(since) < answerTimeout {
-				if c.silence() >= max(g.patience, min(c.dialTook, g.heartbeat)) {
+				if c.isSilentFor(g) {
 					c.link.replaceConn(c)
 				}
 				timer.Reset(g.patience)
@@ -119,8 +119,11 @@ func (c *linkConn) encode(b []byte, x *call) ([]byte, bool) {
 		c.finish(x, errStorageHangs)
 		return b, false
 	}
-	if c.unanswered++; c.unanswered == 1 {
-		c.silentSince = time.Now()
+	if x.isPrompt() {
+		c.unanswered++
+		if c.unanswered == 1 {
+			c.silentSince = time.Now()
+		}
 	}
 	x.round = x.g.replica.ReadRound()
 	return x.heartbeat.append(b), true
@@ -142,6 +145,11 @@ func (c *linkConn) silence() time.Duration {
 		return 0
 	}
 	return time.Since(c.silentSince)
+}
+
+// isSilentFor reports whether the peer has been silent for so long that a group wants a new connection.
+func (c *linkConn) isSilentFor(g *Group) bool {
+	return c.silence() >= max(g.patience, min(c.dialTook, g.heartbeat))
 }
 
 // read processes answers until the connection ends.
@@ -172,8 +180,11 @@ func (c *linkConn) deliver(answers []byte) {
 			}
 			continue
 		}
-		c.unanswered--
-		if x := c.calls[a.number]; x != nil {
+		x := c.calls[a.number]
+		if x == nil || x.isPrompt() {
+			c.unanswered--
+		}
+		if x != nil {
 			x.answer = a
 			if x.heartbeat.kind == beatStanding && a.kind == answeredByRaft && a.success && a.term == x.heartbeat.term {
 				x.standing = newStanding(c, x)

@@ -99,6 +99,12 @@ func (t *Tracer) Received(from raft.ServerID, message any) {
 // HeartbeatResponse marks the response to a heartbeat. To raft, it is like that to any AppendEntries.
 type HeartbeatResponse struct{ *raft.AppendEntriesResponse }
 
+// Read is a question that a follower asks for a read, or the reply.
+type Read struct {
+	Name        string
+	Term, Index uint64
+}
+
 // IsHeartbeat uses the same rule as raft's own transport.
 func IsHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
@@ -125,6 +131,8 @@ func (t *Tracer) describe(message any) engine.TraceEvent {
 		return event(reply("AppendEntries", m.Success), engine.PurposeReplication, m.Term, m.LastLog)
 	case HeartbeatResponse:
 		return event(reply("Heartbeat", m.Success), engine.PurposeHeartbeat, m.Term, 0)
+	case Read:
+		return event(m.Name, engine.PurposeHeartbeat, m.Term, m.Index)
 	case *raft.RequestPreVoteRequest:
 		return event("RequestPreVote", engine.PurposeElection, m.Term, m.LastLogIndex)
 	case *raft.RequestPreVoteResponse:

@@ -16,6 +16,7 @@ const backup = "follower"
 var purposes = map[vsr.Kind]string{
 	vsr.Prepare: "replication", vsr.PrepareOK: "replication",
 	vsr.Commit: "heartbeat", vsr.CommitOK: "heartbeat", vsr.GetReadOp: "heartbeat", vsr.ReadOp: "heartbeat",
+	vsr.CheckView: "heartbeat", vsr.ViewOK: "heartbeat",
 	vsr.StartViewChange: "election", vsr.DoViewChange: "election", vsr.Notice: "election", vsr.StartView: "election",
 	vsr.GetView: "election", vsr.Progress: "election", vsr.HandOver: "election",
 }
