@@ -227,6 +227,8 @@ func refusesFiles(t *testing.T, path probeProgram) {
 			`INTEGER column orders.cents…such as "much"`},
 		{"create table orders (guest, item); insert into orders values (1, 'a'), (2, 'a');",
 			"of orders refers to a row that guests lacks: 1 in all"},
+		{"create table orders (guest, item); insert into orders values (2, 'a'), (2, 'a'), (1, 'a'), (1, 'b');", // it is sorted at first
+			"UNIQUE constraint failed: orders.guest, orders.item, in the row where rowid = 2"},
 		{"create table t (id, v); insert into t values (9223372036854775807, 1);", "the largest rowid"},
 		{items + "(zeroblob(17 << 20), 1);", "too big"},
 		{"create table diarchy_timers (key, at, value); insert into diarchy_timers values ('k', '2030-01-01', '1');", `the timer "k" needs`},

@@ -134,7 +134,8 @@ func (j *job) measure(t *table) (bytes int64, _ error) {
 		rowid = quoted(t.rowid)
 	}
 	var longest, largestRowid int64
-	err := j.one(fmt.Sprintf("select sum(bytes), max(bytes), max(id) from (select %s bytes, %s id from main.%s)",
+	// The offset keeps SQLite from merging the two statements, and so from computing each size twice.
+	err := j.one(fmt.Sprintf("select sum(bytes), max(bytes), max(id) from (select %s bytes, %s id from main.%s limit -1 offset 0)",
 		sum(terms), rowid, quoted(t.name)), &bytes, &longest, &largestRowid)
 	switch {
 	case longest > rowBytesMax:

@@ -160,8 +160,13 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 	}
 	to, from := "main."+quoted(c.to.name), "source."+quoted(c.from.name)+" f not indexed"
 	// OR FAIL overrides a table's ON CONFLICT, which would drop rows. It also keeps those before the culprit, and so tells its place.
-	failure := j.exec(fmt.Sprintf("delete from %s; insert or fail into %[1]s (%s) select %s from %s",
-		to, strings.Join(into, ", "), strings.Join(values, ", "), from))
+	insert := fmt.Sprintf("delete from %s; insert or fail into %[1]s (%s) select %s from %s",
+		to, strings.Join(into, ", "), strings.Join(values, ", "), from)
+	var failure error
+	// Sorting takes more disk, and only the source's own order tells the place of a culprit. So any failure is tried again.
+	if order := c.keyOrder(); order == "" || j.exec(insert+" order by "+order) != nil {
+		failure = j.exec(insert)
+	}
 	var rows int64
 	if err := j.one("select count(*) from "+to, &rows); err != nil {
 		return cmp.Or(failure, err)
@@ -180,6 +185,20 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 		return cmp.Or(err, unread)
 	}
 	return nil
+}
+
+// keyOrder returns the terms that sort the rows for a table without rowids, or "". Rows in another order would each be
+// written to a page that is no longer in memory.
+func (c tableCopy) keyOrder() string {
+	var terms []string
+	for place := 1; !c.to.hasRowid; place++ {
+		i := slices.IndexFunc(c.pairs, func(p pair) bool { return p.to.placeInKey == place })
+		if i < 0 {
+			break
+		}
+		terms = append(terms, fmt.Sprint(i+1, " collate binary"))
+	}
+	return strings.Join(terms, ", ")
 }
 
 // blame adds to SQLite's error what that leaves out. So many rows have passed before it.

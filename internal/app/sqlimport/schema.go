@@ -55,6 +55,7 @@ type column struct {
 	name, declaredType string
 	isGenerated        bool
 	isRequired         bool // NOT NULL, without a default
+	placeInKey         int  // of the primary key, from 1; 0 for other columns
 }
 
 func (t *table) find(name string) *column {
@@ -105,17 +106,19 @@ func (s scratch) tables(database string) (all schema, err error) {
 
 func (s scratch) describe(database string, t *table) error {
 	// Any primary key but the rowid's alias has an index. Only a virtual table has columns with hidden = 1.
-	const list = `select name, type, hidden > 1, "notnull" and dflt_value is null,
+	const list = `select name, type, hidden > 1, "notnull" and dflt_value is null, pk,
 		pk and not exists (select 1 from pragma_index_list(%s, %s) where origin = 'pk')
 		from pragma_table_xinfo(%[1]s, %[2]s) where hidden <> 1 order by cid`
 	var name, declared, alias string
-	var generated, required, isAlias int
+	var generated, required, placeInKey, isAlias int
 	err := s.each(fmt.Sprintf(list, literal(t.name), literal(database)), func() {
-		t.columns = append(t.columns, column{name: name, declaredType: declared, isGenerated: generated == 1, isRequired: required == 1})
+		t.columns = append(t.columns, column{
+			name: name, declaredType: declared, isGenerated: generated == 1, isRequired: required == 1, placeInKey: placeInKey,
+		})
 		if isAlias == 1 {
 			alias = name
 		}
-	}, &name, &declared, &generated, &required, &isAlias)
+	}, &name, &declared, &generated, &required, &placeInKey, &isAlias)
 	free := slices.DeleteFunc([]string{"rowid", "_rowid_", "oid"}, func(name string) bool { return t.find(name) != nil })
 	if t.hasRowid && alias != "" {
 		t.rowid = alias

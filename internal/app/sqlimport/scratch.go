@@ -15,7 +15,7 @@ import (
 const rowsMax, bytesMax = 100_000, 16 << 20
 
 // The file is thrown away after any error. The foreign keys are checked when all tables are filled.
-const settings = "pragma journal_mode = memory; pragma synchronous = off; pragma foreign_keys = off;"
+const settings = "pragma journal_mode = memory; pragma synchronous = off; pragma foreign_keys = off; pragma threads = 2;"
 
 // A scratch runs statements with the machine's SQLite, each time on a new connection. "main" is the future state, and
 // "source" the copy of the user's file.
