@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/consumers"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/staging"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/statefile"
+	"github.com/diarchy/diarchy/internal/node/replica/internal/turns"
 )
 
 // Backup writes an archive of the state this replica has applied. On a leader, this state
@@ -76,6 +77,9 @@ func (s *shared) archiveWith(played *service.PlayReport, w io.Writer, kind stagi
 		defer pw.Machine.Release()
 		if !withDigests {
 			pw.Info.Digest = nil
+		}
+		if s.cfg.hasDefaultPace {
+			pw.IsIdle = func() bool { return turns.IsIdle(s.cfg.Neighbours) }
 		}
 		n, err := pw.WriteTo(io.MultiWriter(spool, sum))
 		rep = s.snapshotReport(&pw.Info, at)

@@ -151,6 +151,8 @@ type GroupConfig struct {
 	Logger    *slog.Logger
 	// Metrics registers the group's metrics, labelled with the group; nil for none.
 	Metrics prometheus.Registerer
+
+	hasDefaultPace bool // nobody has chosen Snapshots.BytesPerSec, so a backup may exceed it on an idle node
 }
 
 // Neighbours is what the replicas of one node know of each other's load.
@@ -227,6 +229,7 @@ func (c *GroupConfig) WithDefaults() {
 	c.Limits = c.Limits.WithDefaults()
 	c.Snapshots.Entries = cmp.Or(c.Snapshots.Entries, cadence.Entries)
 	c.Snapshots.Bytes = cmp.Or(c.Snapshots.Bytes, cadence.Bytes)
+	c.hasDefaultPace = c.Snapshots.BytesPerSec == 0
 	c.Snapshots.BytesPerSec = cmp.Or(c.Snapshots.BytesPerSec, engine.SnapshotBytesPerSec)
 	c.Queues.Proposals = cmp.Or(c.Queues.Proposals, 16<<10)
 	c.Queues.ProposalBytes = cmp.Or(c.Queues.ProposalBytes, 64<<20)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/codec"
@@ -58,6 +59,7 @@ type PayloadWriter struct {
 	Host        []byte // the encoded codec.HostRecord, for a durable machine that takes over this state; WriteTo does not write it
 	Pages       bool   // Machine writes a SQLite file, which is only for a machine that takes over (see fsm.WantsPages)
 	BytesPerSec int64
+	IsIdle      func() bool // while it returns true, BytesPerSec does not apply; may be nil
 	Progress    func(written int64)
 }
 
@@ -85,7 +87,7 @@ func (p *PayloadWriter) WriteTo(w io.Writer) (int64, error) {
 		err = writePiece(enc, pieces[i])
 	}
 	if err == nil {
-		_, err = p.Machine.WriteTo(Paced(p.Ctx, enc, p.BytesPerSec))
+		_, err = p.Machine.WriteTo(&pacedWriter{ctx: p.Ctx, w: enc, perSec: p.BytesPerSec, isIdle: p.IsIdle, start: time.Now()})
 	}
 	if err != nil {
 		return out.written, fmt.Errorf("write snapshot: %w", err)

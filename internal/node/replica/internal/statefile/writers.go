@@ -54,6 +54,7 @@ type pacedWriter struct {
 	ctx     context.Context
 	w       io.Writer
 	perSec  int64
+	isIdle  func() bool // may be nil
 	written int64
 	start   time.Time
 }
@@ -77,6 +78,10 @@ func (p *pacedWriter) Write(b []byte) (written int, err error) {
 
 func (p *pacedWriter) wait() error {
 	if p.perSec <= 0 {
+		return nil
+	}
+	if p.isIdle != nil && p.isIdle() {
+		p.written, p.start = 0, time.Now()
 		return nil
 	}
 	due := time.Duration(float64(p.written) / float64(p.perSec) * float64(time.Second))

@@ -14,4 +14,5 @@
 //
 // The [Queue] only delays proposals: it refuses none, keeps their order, and drops only those that nobody waits for.
 // A group that is alone or not heavy is never delayed. queue.go has all of it.
+// idle.go tells a backup whether anybody would notice its speed.
 package turns

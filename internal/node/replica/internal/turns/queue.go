@@ -37,6 +37,7 @@ type Neighbours struct {
 	// busyAt is the newest commit of a group that is busy and not heavy, and heavyAt that of a heavy
 	// group. Both are results of the method "now".
 	busyAt, heavyAt atomic.Int64
+	usedAt          atomic.Int64 // likewise; see idle.go
 	// delay is how long a recent proposal of a heavy group has taken. The others wait about as long.
 	delay    atomic.Int64
 	slowDisk atomic.Pointer[slowdisk.Pacer] // made at its first use
@@ -150,6 +151,7 @@ func (t *Queue) Committed(entries []engine.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.cfg.Node.now()
+	t.cfg.Node.noteUse(now)
 	busy := now-t.load.at < t.cfg.Node.busyWithin()
 	if t.load = t.load.add(now, bytes); t.load.isHeavy(now) {
 		if last := time.Duration(t.cfg.Node.heavyAt.Swap(int64(now))); last != t.heavyAt {
