@@ -5,6 +5,7 @@ import (
 	"runtime/metrics"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -54,16 +55,24 @@ func mustCollect(r Room, allocated int64, rested bool) bool {
 var collector struct {
 	sync.Mutex
 	restsUntil time.Time
+	idle       idleWatch
+	releasing  atomic.Bool
 }
 
 // Measure returns the room under the tightest limit, or zero if no limit is known. Near the limit it
-// may collect garbage first, and wait for that.
+// may collect garbage first, and wait for that. After [OwnProcess], it also lets an idle process return its garbage.
 func Measure() Room {
 	collector.Lock()
 	defer collector.Unlock()
 	u, began := usageNow(), time.Now()
 	limits, snapshots := binding(), forSnapshots()
 	steer(limits, u, snapshots)
+	if owned.Load() && collector.idle.shouldRelease(began, u) && collector.releasing.CompareAndSwap(false, true) {
+		go func() {
+			defer collector.releasing.Store(false)
+			debug.FreeOSMemory()
+		}()
+	}
 	if shared := slices.DeleteFunc(slices.Clone(limits), func(l Limit) bool { return !l.IsShared }); len(shared) > 0 {
 		reviewChildren(tightest(shared, u.held, 0).left())
 	}
@@ -83,15 +92,21 @@ type usage struct {
 	unused    int64 // gaps between objects, which no collection returns to the system
 	mapped    int64 // all address space that can be written
 	resident  int64 // the part of that which is not given back to the system
+
+	everAllocated int64
 }
 
 func usageNow() usage {
 	s := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
 	}
 	metrics.Read(s)
 	at := func(i int) int64 { return int64(s[i].Value.Uint64()) }
 	total, released, idle, objects, live := at(0), at(1), at(2)+at(3), at(4), at(5)
-	return usage{held: total - released - idle - objects + live, allocated: objects - live, unused: at(3), mapped: total, resident: total - released}
+	return usage{
+		held: total - released - idle - objects + live, allocated: objects - live, unused: at(3), mapped: total, resident: total - released,
+		everAllocated: at(6),
+	}
 }
