@@ -34,7 +34,7 @@ var lanes = [][]struct {
 	run  func(*testing.T, *cluster)
 }{
 	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"rotation", rotation}, {"watch", watch}},
-	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
+	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}, {"zone", zone}},
 	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"deferred by key", deferredByKey}, {"evicted with key", evictedWithKey}, {"repeat by key", repeatByKey}, {"holder on a silent node", holderOnSilentNode}},
 	{

@@ -164,6 +164,9 @@ type relay struct {
 	addr   string
 	muteAt atomic.Pointer[string]
 	lost   atomic.Bool
+	// sawText is set when a client sends the text.
+	text    atomic.Pointer[string]
+	sawText atomic.Bool
 	// session is the last one that a client has named: see noteSession.
 	session atomic.Pointer[client.SessionID]
 
@@ -222,6 +225,9 @@ func (r *relay) pass(conn net.Conn) {
 		_, _ = io.Copy(writer(func(b []byte) (int, error) {
 			if text := r.muteAt.Load(); text != nil && bytes.Contains(b, []byte(*text)) {
 				muted.Store(true)
+			}
+			if text := r.text.Load(); text != nil && bytes.Contains(b, []byte(*text)) {
+				r.sawText.Store(true)
 			}
 			r.noteSession(b)
 			return node.Write(b)

@@ -23,6 +23,7 @@ import (
 type settings struct {
 	Addresses []string `json:"addresses"`
 	Token     string   `json:"token"`
+	Zone      string   `json:"zone"`
 	// Paths of PEM files. Without CA there is no TLS.
 	CA   string `json:"ca"`
 	Cert string `json:"cert"`

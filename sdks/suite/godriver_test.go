@@ -32,7 +32,7 @@ func driveGo() error {
 	if err := in.Decode(&s); err != nil {
 		return err
 	}
-	cfg := client.Config{Addresses: s.Addresses, Token: s.Token, DeadAfter: seconds(s.DeadAfter)}
+	cfg := client.Config{Addresses: s.Addresses, Token: s.Token, Zone: s.Zone, DeadAfter: seconds(s.DeadAfter)}
 	if s.CA != "" {
 		source, err := certs.Load(certs.Files{CA: s.CA, Cert: s.Cert, Key: s.Key}, slog.Default())
 		if err != nil {

@@ -140,7 +140,7 @@ def main():
     signal.signal(signal.SIGALRM, interrupt)
     tls = diarchy.TLS(s.ca, s.cert or None, s.key or None) if s.ca else None
     options = {"dead_after": s.dead_after} if s.dead_after else {}
-    with diarchy.Client(*s.addresses, token=s.token, tls=tls, timeout=60, **options) as client:
+    with diarchy.Client(*s.addresses, token=s.token, tls=tls, timeout=60, zone=s.zone, **options) as client:
         for request in lines:
             if request.op == "interrupt":  # only this thread gets signals
                 answer(client, request)

@@ -8,7 +8,7 @@ import { inspect } from "node:util";
 import { type Change, Client, DiarchyError, If, type Lock, Op, type Progress, type TopicEvent } from "diarchy";
 import { type Batch, ConsumerRewound, type Group } from "diarchy";
 
-type Settings = { addresses: string[]; dead_after: number } & Record<"token" | "ca" | "cert" | "key", string>;
+type Settings = { addresses: string[]; dead_after: number } & Record<"token" | "ca" | "cert" | "key" | "zone", string>;
 type Request = Record<"op" | "group" | "name" | "key" | "value" | "expect" | "after", string> &
   Record<"id" | "number" | "timeout" | "wait" | "ttl", number> & { idempotency: string | null };
 
@@ -138,9 +138,9 @@ async function answer(client: Client, request: Request): Promise<void> {
   console.log(JSON.stringify({ id: request.id, ...reply }, (_, v: unknown) => (typeof v === "bigint" ? Number(v) : v)));
 }
 
-function connect({ addresses, token, ca, cert, key, dead_after }: Settings): Client {
+function connect({ addresses, token, ca, cert, key, zone, dead_after }: Settings): Client {
   const tls = !!ca && { caFile: ca, certFile: cert, keyFile: key };
-  return new Client(addresses, { token, tls, timeoutMs: 60_000, deadAfterMs: dead_after * 1000 || undefined });
+  return new Client(addresses, { token, tls, zone, timeoutMs: 60_000, deadAfterMs: dead_after * 1000 || undefined });
 }
 
 let client: Client | undefined;

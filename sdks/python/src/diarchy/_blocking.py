@@ -240,14 +240,23 @@ class Client:
         tls: TLS | None = None,
         timeout: float = 10,
         dead_after: float = 1,
+        zone: str | None = None,
     ) -> None:
-        self._aio = _lone.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+        self._aio = _lone.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after, zone=zone)
 
     @classmethod
-    def from_env(cls, *, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1) -> Self:
+    def from_env(
+        cls,
+        *,
+        token: str | None = None,
+        tls: TLS | None = None,
+        timeout: float = 10,
+        dead_after: float = 1,
+        zone: str | None = None,
+    ) -> Self:
         """A client with the command line's variables, such as DIARCHY_ADDR. The arguments that are given come first."""
         addresses, token, tls = read_environment(token, tls)
-        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after, zone=zone)
 
     def __enter__(self) -> Self:
         return self

@@ -57,10 +57,10 @@ class Group(aio.Group):
             return await super()._query(request, timeout)
         if (scope := self._scopes.background()) is None:
             return Job(lambda: self._query(request, timeout)).result()
-        route = scope.route(self._name)
-        attempts, link = Attempts(route, timeout), scope.cluster.direct_link(route.address)
+        attempts = Attempts(scope.route(self._name), timeout)
+        link = attempts.direct_link_for_query(request)
         answer = attempts.ask_directly(link, "Query", request) if link else None
-        return answer or Job(lambda: attempts.ask("Query", request)).result()
+        return answer or Job(lambda: attempts.query(request)).result()
 
 
 class Client(aio.Client):

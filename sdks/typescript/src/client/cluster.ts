@@ -10,6 +10,7 @@ import { CLUSTER_HEADER, Link, NodeError } from "./link.js";
 import { Credentials } from "./tls.js";
 import type { ClientOptions, RequestOptions } from "./values.js";
 import { Limit, milliseconds, within } from "./waiting.js";
+import { Zone } from "./zone.js";
 
 const NO_CLUSTER = "00000000-0000-0000-0000-000000000000";
 const LEARNED_MAX = 64;
@@ -32,6 +33,7 @@ const REPORT_EVERY_MS = 60_000;
 export class Cluster {
   readonly timeoutMs: number;
   readonly deadAfterMs: number;
+  readonly zone: Zone | undefined;
   /** Those that any node has confirmed for the whole cluster. */
   readonly features = new Set<string>();
   readonly #closing = new AbortController();
@@ -54,7 +56,10 @@ export class Cluster {
   readonly #headers: Record<string, string>;
   readonly #credentials: Credentials | undefined;
 
-  constructor(addresses: string | readonly string[], { token, tls, timeoutMs = 10_000, deadAfterMs = 1000 }: ClientOptions) {
+  constructor(
+    addresses: string | readonly string[],
+    { token, tls, timeoutMs = 10_000, deadAfterMs = 1000, zone }: ClientOptions,
+  ) {
     if (token && !/^[ -~]+$/.test(token))
       throw new TypeError("the token has a line break or another character that no token has");
     const { configured, mayUse } = readAddresses(addresses, { token, tls });
@@ -62,6 +67,8 @@ export class Cluster {
     for (const address of new Set(configured)) this.#configured.splice(randomInt(this.#configured.length + 1), 0, address);
     this.timeoutMs = milliseconds("timeoutMs", timeoutMs, 1);
     this.deadAfterMs = milliseconds("deadAfterMs", deadAfterMs, 1, 600_000);
+    if (zone && typeof zone !== "string") throw new TypeError("expected the name of a zone");
+    this.zone = zone ? new Zone(zone) : undefined;
     this.#headers = token ? { authorization: `Bearer ${token}` } : {};
     this.#credentials = tls ? new Credentials(tls === true ? {} : tls) : undefined;
   }
@@ -192,6 +199,7 @@ export class Cluster {
   #adopt(link: Link, answer: ListNodesResponse | undefined): boolean {
     const own = (answer?.nodes ?? []).filter(({ cluster }) => !this.#id || !cluster || cluster === this.#id);
     const listed = own.map((node) => node.clientAddr).filter(isAddress);
+    if (this.zone && (listed.length > 1 || !this.zone.isListed)) this.zone.adopt(own);
     // A node that has just started knows only its own address.
     for (const address of listed.length > 1 ? [...this.#learned] : []) {
       if (!listed.includes(address) && address !== link.address && !this.#links.get(address)?.isWorking) this.#forget(address);

@@ -11,6 +11,7 @@ import { Session } from "./session.js";
 import { typed, type Typed } from "./typed.js";
 import { Payload, Result, toBytes, toDate, toText, toToken } from "./values.js";
 import type { ProposeOptions, ReadOptions, RequestOptions, Token } from "./values.js";
+import { NearReads } from "./zone.js";
 
 const CONSISTENCIES = new Map([
   ["linearizable", pb.Consistency.LINEARIZABLE],
@@ -64,6 +65,8 @@ export class Group extends Consumers {
   /** @internal It keeps the client from counting as dropped. */
   readonly client: object;
   readonly #unclosed: Set<Session>;
+  readonly #linearizableReads = new NearReads();
+  readonly #staleReads = new NearReads();
   #session: Session | undefined;
   #epoch = 0; // of that session
 
@@ -112,11 +115,17 @@ export class Group extends Consumers {
     const [group, data, after] = [this.route.group, toBytes(query), checkToken(options.after)];
     const attempts = new Attempts(this.route, this.route.cluster.limit(options), { query: true });
     try {
+      const { zone } = this.route.cluster;
+      if (zone && consistency !== pb.Consistency.LEADER) await attempts.beginIn(zone, this.#nearReads(consistency));
       const answer = await attempts.send((noForward) => ({ group, data, noForward, consistency, after }));
       return new Result(answer.value, answer.token);
     } catch (error) {
       throw queryRefusal(error) ?? error;
     }
+  }
+
+  #nearReads(consistency: pb.Consistency): NearReads {
+    return consistency === pb.Consistency.STALE ? this.#staleReads : this.#linearizableReads;
   }
 
   /**

@@ -5,6 +5,7 @@ import type { Cluster } from "./cluster.js";
 import { type Link, NodeError, type Start } from "./link.js";
 import type { Answer, Command, Query } from "./stream.js";
 import { Limit, sleep } from "./waiting.js";
+import type { NearReads, Zone } from "./zone.js";
 
 // The rules of docs/reference/errors.md. A test compares them with the node's table.
 export const ELSEWHERE = new Set([
@@ -21,6 +22,7 @@ export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "se
 export const BRIEFLY = new Set(["no_room", "too_many_keys"]);
 
 export const OUTLASTED = new Set(["group_down", "machine_halted", ...BRIEFLY]); // these end a program's request, but not a session
+const LEAVES_ZONE = new Set(["deadline", ...ELSEWHERE, ...AFTER_PAUSE, ...BRIEFLY]);
 const AT_GREETING = new Set(["other_cluster", "superseded"]); // a node has said these, although they are no NodeError
 const UNREACHED = new Set(["other_cluster", "superseded", "unavailable"]);
 const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
@@ -67,7 +69,7 @@ interface Traits {
    * A redirect would cost a round trip or a new connection.
    */
   first?: boolean;
-  /** Each attempt runs it again, so none is cut short. A node that forwards it repeats it when another node leads. */
+  /** Each attempt runs it again, so none is cut short outside the client's zone. A node that forwards it repeats it when another node leads. */
   query?: boolean;
   /** The node may wait so long before it answers. */
   waitsMs?: number;
@@ -92,6 +94,7 @@ export class Attempts {
   #failures = 0;
   #briefUntil = Infinity;
   #cause: DiarchyError | undefined;
+  #near: { past: NearReads; answered: number } | undefined; // during the attempt in the client's zone, with the count at its start
 
   constructor(route: Route, limit: Limit, traits: Traits = {}) {
     this.#route = route;
@@ -100,6 +103,28 @@ export class Attempts {
     this.#traits = traits;
     this.#address = route.address;
     for (let i = 0; i < (traits.earlier ?? 0); i++) this.#address = this.#cluster.after(this.#address);
+  }
+
+  /** Makes the first attempt of a query go to a replica in the client's zone, if that has one. */
+  async beginIn(zone: Zone, past: NearReads): Promise<void> {
+    try {
+      if (!zone.isListed) await this.#connect();
+    } catch (error) {
+      if (!(error instanceof DiarchyError)) throw error; // the usual path meets any other again
+    }
+    const candidates = zone.candidates(this.#route.group, this.#route.address, past);
+    for (const each of candidates) this.#cluster.learn(each);
+    const address = candidates.find((each) => this.#cluster.isUsable(each));
+    if (address) [this.#address, this.#near] = [address, { past, answered: past.answered }];
+    else if (candidates.length > 0) past.avoid();
+  }
+
+  /** Prepares the usual path after the attempt in the client's zone, or throws an error that any node would give. */
+  #leaveZone(error: DiarchyError, past: NearReads, answered: number): void {
+    [this.#near, this.#cause, this.#address] = [undefined, error, this.#route.address];
+    this.#limit.throwIfAborted();
+    if (error.happened !== "maybe" && !LEAVES_ZONE.has(error.code)) throw this.#final(error);
+    if (past.answered === answered) past.avoid(); // one slow read among quick ones does not count
   }
 
   /** Returns the answer to a call. `before` may end the request before each attempt. */
@@ -113,7 +138,7 @@ export class Attempts {
     const { forwarding } = this.#route;
     this.#forward = !!forwarding && performance.now() < forwarding.until && !this.#cluster.works(forwarding.leader);
     const answer = await this.#repeat((link, timeoutMs) => {
-      const mayForward = this.#forward || (this.#traits.first && this.#failures === 0);
+      const mayForward = this.#forward || this.#near !== undefined || (this.#traits.first && this.#failures === 0);
       return link.send(request(!mayForward), timeoutMs, signal);
     }, before);
     if (answer.duplicate) this.#checkDuplicate();
@@ -140,9 +165,11 @@ export class Attempts {
         before?.();
         const { query, direct, waitsMs = 0 } = this.#traits;
         attemptMs = query || (direct && !this.#forward) ? ATTEMPT_MAX_MS : waitsMs + patienceMs;
+        if (this.#near) attemptMs = this.#cluster.deadAfterMs;
         this.sentAt = performance.now();
         const answer = await attempt(link, Math.min(attemptMs, this.#limit.leftMs));
-        this.#route.address = this.#address;
+        if (this.#near) this.#near.past.answered++;
+        else this.#route.address = this.#address;
         return answer;
       } catch (error) {
         if (performance.now() - this.sentAt > attemptMs / 2) patienceMs = Math.min(patienceMs * 1.5, ATTEMPT_MAX_MS);
@@ -183,6 +210,7 @@ export class Attempts {
   /** Prepares the next attempt, or throws the error for the caller. */
   async #after(error: unknown): Promise<void> {
     if (!(error instanceof DiarchyError)) throw error;
+    if (this.#near) return this.#leaveZone(error, this.#near.past, this.#near.answered);
     if (error instanceof NodeError && error.duplicate) this.#checkDuplicate();
     const { code } = error;
     this.#failures++;

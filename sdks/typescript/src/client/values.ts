@@ -20,6 +20,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** How long a node may leave a ping unanswered before its requests go to another. The default is 1,000. */
   deadAfterMs?: number;
+  /** The zone that this program runs in. Linearizable and stale reads go to a replica there, if it answers within `deadAfterMs`. */
+  zone?: string;
 }
 
 export interface RequestOptions {

@@ -19,6 +19,7 @@ class Client:
     Several addresses are several arguments, a list, or one text with commas between them.
     Without `tls`, the token goes only to loopback addresses, unless an address beyond loopback begins with http://.
     `timeout` is for requests without their own. A node that leaves a ping unanswered for `dead_after` is left.
+    With `zone`, linearizable and stale reads go to a replica in that zone, if it answers within `dead_after`.
     """
 
     _group_class = Group
@@ -30,15 +31,24 @@ class Client:
         tls: TLS | None = None,
         timeout: float = 10,
         dead_after: float = 1,
+        zone: str | None = None,
     ) -> None:
-        self._scopes = Scopes(Settings(addresses, token, tls, timeout, dead_after))
+        self._scopes = Scopes(Settings(addresses, token, tls, timeout, dead_after, zone))
         self._groups: dict[str, Group] = {}
 
     @classmethod
-    def from_env(cls, *, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1) -> Self:
+    def from_env(
+        cls,
+        *,
+        token: str | None = None,
+        tls: TLS | None = None,
+        timeout: float = 10,
+        dead_after: float = 1,
+        zone: str | None = None,
+    ) -> Self:
         """A client with the command line's variables, such as DIARCHY_ADDR. The arguments that are given come first."""
         addresses, token, tls = read_environment(token, tls)
-        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after, zone=zone)
 
     async def __aenter__(self) -> Self:
         return self

@@ -16,6 +16,7 @@ from .._pb import diarchy_pb2 as pb
 from ._direct import Direct
 from ._link import CLUSTER_HEADER, Link
 from ._settings import ADDRESS, Settings
+from ._zone import Zone
 
 T = TypeVar("T")
 
@@ -48,6 +49,7 @@ class Cluster:
         self.timeout, self.dead_after = settings.timeout, settings.dead_after
         self._connect_timeout = max(_CONNECT_TIMEOUT, self.dead_after)
         self.closed = False
+        self.zone = Zone(settings.zone) if settings.zone else None
         self.features: set[str] = set()  # those that any node has confirmed for the whole cluster
         self._configured = random.sample(settings.addresses, len(settings.addresses))
         self._learned: list[str] = []  # oldest first
@@ -200,7 +202,10 @@ class Cluster:
     def _adopt(self, link: Link, listing: Any) -> None:
         """Forgets the learned nodes that are missing from this node's list, unless they are still connected."""
         nodes = listing.nodes if listing else ()
-        listed = [node.client_addr for node in nodes if node.client_addr and (not self._id or node.cluster in ("", self._id))]
+        own = [node for node in nodes if node.client_addr and (not self._id or node.cluster in ("", self._id))]
+        listed = [node.client_addr for node in own]
+        if self.zone and (len(listed) > 1 or not self.zone.is_listed):
+            self.zone.adopt(own)
         if len(listed) > 1:  # a node that has just started knows only its own address
             for address in set(self._learned) - {*listed, link.address, *(each.address for each in self._working())}:
                 self._forget(address)

@@ -90,7 +90,7 @@ class Group(Consumers):
         return Result(answer.value, token_of(answer))
 
     def _query(self, request: Any, timeout: float | None) -> Coroutine[Any, Any, Any]:
-        return self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("Query", request))
+        return self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).query(request))
 
     def typed(
         self,

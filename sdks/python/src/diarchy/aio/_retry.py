@@ -6,13 +6,15 @@ import math
 import random
 import time
 from collections.abc import AsyncGenerator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from .._errors import LATER, Error, Happened
+from .._pb import diarchy_pb2 as pb
 from ._cluster import Cluster
 from ._link import Link, NodeError
 from ._stream import Answer, lone_message, lone_outcome, offer_stream
+from ._zone import NearReads
 
 T = TypeVar("T")
 
@@ -22,6 +24,7 @@ AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
 BRIEFLY = {"no_room", "too_many_keys"}
 OUTLASTED = {"group_down", "machine_halted", *BRIEFLY}  # these end a program's request, but not a session
 
+_LEAVES_ZONE = {"deadline", *ELSEWHERE, *AFTER_PAUSE, *BRIEFLY}
 _AT_GREETING = {"other_cluster", "superseded"}  # a node has said these, although they are no NodeError
 _UNREACHED = {"other_cluster", "superseded", "unavailable"}
 _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
@@ -69,6 +72,7 @@ class Route:
     address: str = ""
     leader: str = ""  # an address that did not work when a node named it
     forward_until: float = 0
+    near: dict[int, NearReads] = field(default_factory=dict)  # by consistency
 
     def forwards(self) -> bool:
         """Whether nodes should forward the next request. That ends as soon as the leader's own address works."""
@@ -98,6 +102,8 @@ class Attempts:
         self._cause = _NOTHING_SENT
         self._is_first = False  # see begin_after_opening
         self._unsettled: tuple[Link, Answer | Error, str] | None = None  # by ask_directly, with the node's incarnation
+        self._near: NearReads | None = None  # during the attempt in the client's zone
+        self._answered_near = 0  # its count when that attempt began
 
     @property
     def left(self) -> float:
@@ -114,6 +120,50 @@ class Attempts:
         """For a request that overlaps earlier ones: it begins that many nodes after the route's."""
         for _ in range(nodes):
             self._address = self._cluster.after(self._address)
+
+    def _candidates(self, request: Any) -> list[str]:
+        """The nodes in the client's zone that may get a query first."""
+        route, zone = self._route, self._cluster.zone
+        if not zone or request.consistency == pb.CONSISTENCY_LEADER:
+            return []
+        return zone.candidates(route.group, route.address, route.near.setdefault(request.consistency, NearReads()))
+
+    def _begin_near(self, request: Any, address: str) -> None:
+        self._address, self._near = address, self._route.near[request.consistency]
+        self._answered_near = self._near.answered
+
+    def direct_link_for_query(self, request: Any) -> Link | None:
+        """For any thread: the link for ask_directly, if one is ready."""
+        if not (candidates := self._candidates(request)):
+            return self._cluster.direct_link(self._route.address)
+        if link := self._cluster.direct_link(next(filter(self._cluster.works, candidates), "")):
+            self._begin_near(request, link.address)
+        return link
+
+    async def query(self, request: Any) -> Any:
+        """Like ask. The first attempt is in the client's zone, if that has a replica."""
+        cluster = self._cluster
+        if cluster.zone and not self._near and not self._unsettled:
+            if not cluster.zone.is_listed:
+                with contextlib.suppress(Error):  # the usual path meets it again
+                    await self._connect()
+            candidates = self._candidates(request)
+            for address in candidates:
+                cluster.learn(address)
+            if address := next(filter(cluster.usable, candidates), ""):
+                self._begin_near(request, address)
+            elif candidates:
+                self._route.near[request.consistency].avoid()
+        return await self.ask("Query", request)
+
+    def _leave_zone(self, near: NearReads, error: Error) -> None:
+        """Prepares the usual path after the attempt in the client's zone, or raises an error that any node would give."""
+        self._near, self._cause = None, error
+        if error.happened is not Happened.MAYBE and error.code not in _LEAVES_ZONE:
+            raise self._final(error) from None
+        if near.answered == self._answered_near:  # one slow read among quick ones does not count
+            near.avoid()
+        self._address, self._forward = self._route.address, self._route.forwards()
 
     def ask_directly(self, link: Link, method: str, request: Any) -> Answer | None:
         """Makes the first attempt at a command or query in any thread, and blocks.
@@ -138,6 +188,8 @@ class Attempts:
             and outcome.error != LATER
             and response.incarnation <= link.incarnation
         ):
+            if self._near:
+                self._near.answered += 1
             return outcome
         self._unsettled = link, outcome, response.incarnation
         return None
@@ -183,7 +235,11 @@ class Attempts:
 
         A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
         A query has none, since each attempt would run it again. The node repeats it when another node leads.
+        The exception is the attempt in the client's zone.
         """
+        if self._near:
+            request.no_forward = False
+            return self._cluster.dead_after
         request.no_forward = not self._forward and not (self._is_first and not self._failures)
         return patience if self._forward and method == "Propose" else _ATTEMPT_MAX
 
@@ -219,7 +275,10 @@ class Attempts:
                     patience = min(patience * 1.5, _ATTEMPT_MAX)
                 await self._after(error)
             else:
-                route.address = self._address
+                if self._near:
+                    self._near.answered += 1
+                else:
+                    route.address = self._address
                 if batched and not queued:
                     offer_stream(self._cluster, link, route.group)
                 if batched and link.direct:
@@ -272,8 +331,11 @@ class Attempts:
 
     async def _after(self, error: Error) -> None:
         """Prepares the next attempt, or raises the error for the caller."""
-        self._failures += 1
         error.__traceback__ = error.__context__ = None  # a caller that keeps its error must not keep gRPC running: see _forks
+        if self._near:
+            self._leave_zone(self._near, error)
+            return
+        self._failures += 1
         if isinstance(error, NodeError) and error.duplicate:
             self._check_duplicate()
         # An expired session has refused this attempt, and says nothing about earlier ones.

@@ -14,7 +14,15 @@ _HTTP = "http://"
 class Settings:
     """Validated, and the same in every process and event loop."""
 
-    def __init__(self, given: Sequence[object], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
+    def __init__(
+        self,
+        given: Sequence[object],
+        token: str | None,
+        tls: TLS | None,
+        timeout: float,
+        dead_after: float,
+        zone: str | None = None,
+    ) -> None:
         addresses = _addresses(given)
         self.addresses = sorted({address.removeprefix(_HTTP) for address in addresses})
         plain = [address.removeprefix(_HTTP) for address in addresses if address.startswith(_HTTP)]
@@ -32,7 +40,9 @@ class Settings:
             raise ValueError("the token has a line break or another character that no token has")
         if not (timeout > 0 and dead_after > 0):
             raise ValueError("timeout and dead_after must be above 0")
-        self.timeout, self.dead_after = timeout, dead_after
+        if not isinstance(zone, str | None):
+            raise TypeError(f"expected the name of a zone, not {zone!r}")
+        self.timeout, self.dead_after, self.zone = timeout, dead_after, zone
         self.headers = [("authorization", f"Bearer {token}")] if token else []
         self.credentials = Credentials(tls) if tls else None
         self.is_blocking = False  # then links get direct connections
