@@ -50,6 +50,7 @@ type store struct {
 	snapshot      int // its position, or 0
 	state         int // the snapshot's machine.executed
 	compactedUpTo int
+	outside       bool // it stands for the directory that a replica outside the era lacks
 }
 
 // instance is a running engine, with what package eras knows about it. It is lost in a crash.
@@ -58,8 +59,9 @@ type instance struct {
 	through          int // what has been announced
 	end, sealedFor   int // the seal's position and value
 	mayEnd           bool
-	leads            int // the term in which it believes that it leads, or 0
-	members          set // as far as such a leader knows
+	outside          bool // no engine runs: the replica has no part in the era
+	leads            int  // the term in which it believes that it leads, or 0
+	members          set  // as far as such a leader knows
 	changing         bool
 	maySeal          permit     // by the catalogue's answer
 	revocations      int        // how many it has begun
@@ -79,7 +81,7 @@ type revocation struct {
 // engine returns a node's running engine of an era, or nil.
 func (w *world) engine(n *node, era int) *instance {
 	for _, e := range n.row() {
-		if e != nil && e.id == era && (e != n.before || w.keeps(oldEngineRuns)) {
+		if e != nil && e.id == era && !e.outside && (e != n.before || w.keeps(oldEngineRuns)) {
 			return e
 		}
 	}
@@ -156,7 +158,7 @@ func (w *world) commit(n *node, e *instance) {
 	case x.kind == seal && !c.sealed:
 		c.sealed = true
 		w.require(!w.eras[x.value].revoked, "an era is sealed for a switch that was called off")
-		w.require(w.eras[x.value].founders == c.members, "the new era undoes a change of members")
+		w.require(w.fixed || w.eras[x.value].founders == c.members, "the new era undoes a change of members")
 	case x.kind == change:
 		w.require(!c.sealed, "the new era undoes a change of members")
 		removed := c.members &^ set(x.value)

@@ -2,7 +2,8 @@
 // abstract group, and show that each of its rules is needed. The model shares no code with the product.
 //
 // consensus_test.go has the engine of one era, replica_test.go what package eras and the applier do, and
-// switch_test.go the steps of the nodes and the catalogue. search_test.go takes these steps in random orders:
+// switch_test.go the steps of the nodes and the catalogue. members_test.go adds those for engines with fixed members.
+// search_test.go takes these steps in random orders:
 //
 //	go test ./internal/node/eras/model -runs 100000
 package model

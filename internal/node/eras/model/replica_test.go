@@ -10,6 +10,7 @@ type node struct {
 	record eras
 	ran    []int // the eras whose engines have run here
 	stores map[int]*store
+	first  int // the lowest ID of an era in which the replica may take part
 
 	process
 }
@@ -45,6 +46,9 @@ type read struct {
 
 // start starts an engine.
 func (w *world) start(n *node, era, number int, founds bool) *instance {
+	if w.fixed {
+		return w.startFixed(n, era, number)
+	}
 	if n.stores[era] == nil {
 		n.stores[era] = &store{votes: founds || !w.eras[era].founders.has(n)}
 	}
@@ -54,7 +58,7 @@ func (w *world) start(n *node, era, number int, founds bool) *instance {
 func (w *world) restart(n *node) {
 	if n.now == nil && !n.dead && w.placed.has(n) {
 		n.now = w.start(n, n.record.id, n.record.number, false)
-		n.now.base, n.now.mayEnd = n.record.base, n.record.to != 0
+		n.now.base, n.now.mayEnd = n.record.base, n.record.to != 0 || w.fixed && w.keeps(alwaysExpectsSeal)
 	}
 }
 
@@ -86,7 +90,7 @@ func (w *world) enter(n *node, base int) {
 	}
 	w.require(w.bases[n.next.id] == base, "replicas disagree on a base")
 	n.before, n.now, n.next = n.now, n.next, nil
-	n.now.base = base
+	n.now.base, n.now.mayEnd = base, w.fixed && w.keeps(alwaysExpectsSeal)
 }
 
 // settle tells whether a position that an engine has named is before the seal, and whether that is known yet.
@@ -145,7 +149,7 @@ func (w *world) advanceReads(n *node) {
 	for _, r := range n.reads {
 		switch {
 		case r.in == nil:
-			if w.hasLeader(n.now.id) && w.quorum(n.now.id) != 0 {
+			if !n.now.outside && w.hasLeader(n.now.id) && w.quorum(n.now.id) != 0 {
 				r.in, r.index = n.now, len(w.eras[n.now.id].committed)
 			}
 		case !r.settled:
@@ -197,7 +201,7 @@ func (w *world) load(n *node) {
 		e = n.before
 	}
 	s := n.stores[e.id]
-	n.machine = machine{runs: s.snapshot != 0 || e.number == 0 || !w.keeps(neverEmpty), at: e.base + s.snapshot, executed: s.state}
+	n.machine = machine{runs: s.snapshot != 0 || e.number == 0 && !e.outside || !w.keeps(neverEmpty), at: e.base + s.snapshot, executed: s.state}
 }
 
 func (w *world) apply(n *node) {

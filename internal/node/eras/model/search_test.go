@@ -39,6 +39,17 @@ const (
 	majorityHasSnapshot rule = "the finish needs a majority of snapshots"
 	baseInCatalogue     rule = "the catalogue has the base"
 	neverEmpty          rule = "a replica never starts empty"
+
+	// These are for engines with fixed members.
+	alwaysExpectsSeal     rule = "such an engine always expects a seal"
+	startsWithoutState    rule = "a replica without a state starts a decided era"
+	oneStays              rule = "a member of both eras starts the new one"
+	lateMembersFound      rule = "a member that has missed the decision founds the era later"
+	onlyLateMembers       rule = "no other member does"
+	newReplicaWaits       rule = "a new replica founds no era that is older than itself"
+	leaverStays           rule = "the leaver keeps the old era until the finish"
+	joinerAsksForBase     rule = "the joiner asks the members for the base"
+	statelessLeaderYields rule = "a leader without a state gives way"
 )
 
 var rules = []rule{
@@ -47,10 +58,16 @@ var rules = []rule{
 	firstEntry, firstSealCounts, enterOnCommit, outcomesWait, readsWait, noSnapshotAtSeal, oldEngineRuns, majorityHasSnapshot, baseInCatalogue, neverEmpty,
 }
 
+var rulesOfFixed = []rule{
+	alwaysExpectsSeal, startsWithoutState, oneStays, lateMembersFound, onlyLateMembers, newReplicaWaits, leaverStays, joinerAsksForBase, statelessLeaderYields,
+}
+
 // world is a group, its catalogue and its clients.
 type world struct {
 	rand    *rand.Rand
 	without rule
+	fixed   bool           // the engines have fixed members
+	small   bool           // the group may have fewer than three members, so no node is hurt
 	count   map[string]int // what has happened, in all runs
 
 	nodes    [nodes]*node
@@ -69,14 +86,19 @@ type world struct {
 	bases                 map[int]int // by ID
 }
 
-func newWorld(seed int, without rule, count map[string]int) *world {
+func newWorld(seed int, fixed bool, without rule, count map[string]int) *world {
 	const founders = 0b111
 	w := &world{
-		rand: rand.New(rand.NewPCG(uint64(seed), 0)), without: without, count: count, placed: founders,
+		rand: rand.New(rand.NewPCG(uint64(seed), 0)), fixed: fixed, without: without, count: count, placed: founders,
 		eras: map[int]*consensus{0: {founders: founders, members: founders}}, versions: []eras{{}}, numbers: map[int]int{}, bases: map[int]int{},
 	}
+	w.small = fixed && seed%4 == 0
+	w.hurt = w.small
 	for i := range w.nodes {
 		w.nodes[i] = &node{self: 1 << i, stores: map[int]*store{0: {votes: true}}}
+		if fixed && !w.placed.has(w.nodes[i]) {
+			w.nodes[i].stores, w.nodes[i].first = map[int]*store{}, 1
+		}
 		w.restart(w.nodes[i])
 	}
 	return w
@@ -154,6 +176,9 @@ var actions = []action{
 			delete(n.stores, to)
 		}
 	}},
+	{1, (*world).loseReplica},
+	{1, (*world).forgetEra},
+	{10, func(w *world, _ *node) { w.release() }},
 }
 
 func (w *world) takeMail(use func(message)) {
@@ -213,6 +238,7 @@ func (w *world) calmUntil(done func() bool, otherwise violation) {
 				}
 			}
 			w.takeMail(w.deliver)
+			w.release()
 		}
 	}
 }
@@ -223,7 +249,9 @@ var calmSteps = []func(*world, *node){
 }
 
 func (w *world) allMembers(are func(*node) bool) bool {
-	return !slices.ContainsFunc(w.nodes[:], func(n *node) bool { return w.group().members.has(n) && !n.dead && (n.now == nil || !are(n)) })
+	return !slices.ContainsFunc(w.nodes[:], func(n *node) bool {
+		return w.group().members.has(n) && !n.dead && (n.now == nil || !w.isOutside(n) && !are(n))
+	})
 }
 
 // isQuiet reports whether all members have one and the same era, and have executed all of it.
@@ -244,7 +272,10 @@ func (w *world) run() (v violation) {
 	}()
 	w.storm()
 	w.calmUntil(w.isQuiet, "the group does not come to rest in one era")
-	if number := w.catalogue().number; !slices.ContainsFunc(w.nodes[:], func(n *node) bool { return n.dead }) {
+	if w.fixed {
+		w.repair()
+	}
+	if number := w.catalogue().number; w.fixed || !slices.ContainsFunc(w.nodes[:], func(n *node) bool { return n.dead }) {
 		w.askForSwitch()
 		w.calmUntil(func() bool { return w.isQuiet() && w.catalogue().number > number }, "an idle group cannot switch")
 		w.count["switches"]--
@@ -259,28 +290,41 @@ func (w *world) run() (v violation) {
 }
 
 func TestRulesSuffice(t *testing.T) {
+	search(t, false, "changes of members")
+}
+
+func TestRulesSufficeForFixedMembers(t *testing.T) {
+	search(t, true, "joiners", "leavers", "replacements in place", "late founders", "bases from members", "seals by leavers")
+}
+
+// search also checks that some things happen often enough.
+func search(t *testing.T, fixed bool, also ...string) {
 	count := map[string]int{}
 	for seed := range *runs {
-		if v := newWorld(seed, "", count).run(); v != "" {
+		if v := newWorld(seed, fixed, "", count).run(); v != "" {
 			t.Fatalf("seed %d: %s", seed, v)
 		}
 	}
 	t.Log(count)
-	for _, what := range []string{
-		"switches", "switches called off", "decided switches called off", "missed seals", "void commands", "fetched states", "installed snapshots", "changes of members", "reads",
-	} {
+	for _, what := range append(also,
+		"switches", "switches called off", "decided switches called off", "missed seals", "void commands", "fetched states", "installed snapshots", "reads",
+	) {
 		if count[what] < *runs/100 {
 			t.Errorf("the search has only %d %s", count[what], what)
 		}
 	}
 }
 
+// firstSeeds skips seeds that are known to pass without a rule. Remove an entry if a change of the model outdates it.
+var firstSeeds = map[rule]int{alwaysExpectsSeal: 9900, startsWithoutState: 17_000, oneStays: 3900}
+
 func TestEachRuleIsNeeded_extended(t *testing.T) {
-	for _, r := range rules {
+	for _, r := range slices.Concat(rules, rulesOfFixed) {
 		t.Run(string(r), func(t *testing.T) {
-			for seed := range 20_000 {
-				if v := newWorld(seed, r, map[string]int{}).run(); v != "" {
-					if newWorld(seed, "", map[string]int{}).run() != "" {
+			fixed := slices.Contains(rulesOfFixed, r)
+			for seed := firstSeeds[r]; seed < 20_000; seed++ {
+				if v := newWorld(seed, fixed, r, map[string]int{}).run(); v != "" {
+					if newWorld(seed, fixed, "", map[string]int{}).run() != "" {
 						t.Error("the seed fails with all rules too")
 					}
 					t.Logf("seed %d: %s", seed, v)

@@ -13,6 +13,8 @@ type eras struct {
 	decided          bool
 	unsealed         int
 	at               int
+	joins            set // the joiner of the next era, if it has one
+	late, lateNow    set // had not started the next era, or the present one, when it was decided
 }
 
 func (e eras) supersedes(o eras) bool {
@@ -46,7 +48,10 @@ type message struct {
 }
 
 // report is what a member tells the leader.
-type report struct{ next, anchoredIn int }
+type report struct {
+	next, anchoredIn int
+	begun            bool // the next era has its first entry
+}
 
 func (w *world) catalogue() eras { return w.versions[len(w.versions)-1] }
 
@@ -66,27 +71,34 @@ func (w *world) send(m message) {
 func (w *world) deliver(m message) {
 	g, at := w.catalogue(), len(w.versions)
 	switch under := g.to != 0 && g.to == m.to; {
-	case m.stage == prepared && g.to == 0 && g.number == m.number:
-		if g.to, g.members, g.at = at, m.members, at; !w.keeps(freshID) {
+	case m.stage == prepared && g.to == 0 && g.number == m.number && (!w.fixed || m.members&^w.placed == 0):
+		if g.to, g.members, g.joins, g.at = at, m.members, m.joins, at; !w.keeps(freshID) {
 			g.to = g.number + 1
 		}
 		if w.eras[g.to] == nil {
 			w.eras[g.to] = &consensus{founders: g.members, members: g.members}
 		}
 	case m.stage == decided && under:
+		if !g.decided {
+			g.late = m.late
+		}
 		if g.decided, g.at = true, at; m.from.revocations == m.revocations {
 			m.from.maySeal = permit{m.to, m.term}
 		}
 	case m.stage == calledOff && under && (!g.decided || !w.keeps(decisionIsFinal)):
-		g = eras{id: g.id, number: g.number, base: g.base, unsealed: g.unsealed, at: at}
+		g = eras{id: g.id, number: g.number, base: g.base, unsealed: g.unsealed, at: at, lateNow: g.lateNow}
 		w.count["switches called off"]++
 	case m.stage == calledOff && under && m.unsealed > g.unsealed && (m.at == g.at || !w.keeps(noLaterDecision)):
 		w.require(!w.group().sealed, "an era is sealed for a switch that was called off")
 		w.eras[g.to].revoked = true
-		g = eras{id: g.id, number: g.number, base: g.base, unsealed: m.unsealed, at: at}
+		g = eras{id: g.id, number: g.number, base: g.base, unsealed: m.unsealed, at: at, lateNow: g.lateNow}
 		w.count["decided switches called off"]++
 	case m.stage == reached && m.supersedes(g):
 		w.count["switches"] += m.number - g.number
+		if m.id == g.to {
+			w.countChange(g)
+			m.lateNow = g.late
+		}
 		g = m.eras
 	default:
 		return
@@ -129,11 +141,12 @@ func (w *world) steer(n *node) {
 		}
 	case !entered && n.before != nil:
 		n.before = nil
-	case n.now.number > 0 && !n.anchored():
+	case w.fixed && w.steerFixed(n):
+	case n.now.number > 0 && !n.anchored() && !n.now.outside && (entered || !r.decided || !w.keeps(startsWithoutState)):
 		w.anchor(n)
 	case entered:
 		w.leadFinish(n)
-	case n.next != nil && slices.Contains(n.ran, n.next.id):
+	case n.next != nil && (n.next.outside || slices.Contains(n.ran, n.next.id)):
 		w.warm(n)
 	case n.next != nil:
 		n.ran = append(n.ran, n.next.id)
@@ -156,18 +169,23 @@ func (w *world) anchor(n *node) {
 		if n.machine.at > n.now.base {
 			w.keep(n, n.machine)
 		}
-	} else if from := w.eras[n.now.id].leader; from == n {
-		for _, o := range w.nodes { // a leader without a machine hands over, to a replica that has its log
-			if e := w.engine(o, n.now.id); e != nil && o != n {
-				w.hear(o, e)
-			}
-		}
-		n.now.leads = 0
+	} else if from := w.eras[n.now.id].leader; from == n && w.keeps(statelessLeaderYields) {
+		w.yield(n, n.now)
 	} else if from != nil {
 		if w.keep(n, from.machine); n.anchored() {
 			w.count["fetched states"]++
 		}
 	}
+}
+
+// yield is for a leader without a state. It hands over or restarts, once the others have its log.
+func (w *world) yield(n *node, led *instance) {
+	for _, o := range w.nodes {
+		if e := w.engine(o, led.id); e != nil && o != n {
+			w.hear(o, e)
+		}
+	}
+	led.leads = 0
 }
 
 // poll asks the members. Each answer is of its own time.
@@ -176,7 +194,7 @@ func (w *world) poll(n *node, has func(report) bool) (have set) {
 		if o.now != nil && w.rand.IntN(4) != 0 {
 			n.heard[i] = report{}
 			if o.next != nil && slices.Contains(o.ran, o.next.id) {
-				n.heard[i].next = o.next.id
+				n.heard[i].next, n.heard[i].begun = o.next.id, o.next.through > 0
 			}
 			if o.anchored() {
 				n.heard[i].anchoredIn = o.now.id
@@ -193,7 +211,9 @@ func (w *world) poll(n *node, has func(report) bool) (have set) {
 func (w *world) warm(n *node) {
 	r, old := n.record, n.now
 	w.finishRevocation(old)
-	if n.next.through == 0 && w.keeps(firstEntry) {
+	if n.next.outside && w.poll(n, func(s report) bool { return s.next == r.to && s.begun }) == 0 {
+		return
+	} else if !n.next.outside && n.next.through == 0 && w.keeps(firstEntry) {
 		w.propose(n.next, entry{kind: begin})
 		return
 	}
@@ -201,7 +221,9 @@ func (w *world) warm(n *node) {
 		return
 	}
 	if r.decided && (old.maySeal == permit{r.to, old.leads} || !w.keeps(ownDecision)) {
-		w.propose(old, entry{seal, r.to})
+		if w.propose(old, entry{seal, r.to}) != 0 && n.next.outside {
+			w.count["seals by leavers"]++
+		}
 		return
 	} else if r.decided {
 		if w.rand.IntN(4) == 0 { // so that the mail does not grow faster than it is delivered
@@ -211,6 +233,10 @@ func (w *world) warm(n *node) {
 	}
 	started := w.poll(n, func(s report) bool { return s.next == r.to })
 	switch {
+	case w.fixed:
+		if r.late = r.members &^ started; w.mayDecide(r, started) && w.confirms(old) {
+			w.decide(old, r)
+		}
 	case old.members != r.members && w.keeps(sameMembers):
 		w.tell(calledOff, r)
 	case started != r.members && (w.keeps(allStart) || !started.isMajority(r.members)):
@@ -269,7 +295,7 @@ func (w *world) group() *consensus { return w.eras[w.catalogue().id] }
 
 // place lets a node start a replica, which a leader can then add.
 func (w *world) place(n *node) {
-	if g := w.catalogue(); g.to == 0 && !w.placed.has(n) {
+	if g := w.catalogue(); g.to == 0 && !w.placed.has(n) && !n.dead {
 		w.placed |= n.self
 		n.record = g
 	}
@@ -286,6 +312,10 @@ func (w *world) unplace(removed set) {
 
 // changeMembers adds a fourth member, or removes one if the group can do without it.
 func (w *world) changeMembers(n *node) {
+	if w.fixed {
+		w.askForChange(w.anyNode(), w.anyNode())
+		return
+	}
 	e, to := n.now, w.placed
 	if e.leads == 0 || e.changing || (n.record.to != 0 || n.next != nil || n.before != nil) && w.keeps(membersAreFrozen) {
 		return
