@@ -46,7 +46,7 @@ func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchR
 		return rep, nil
 	case w == nil || !w.Settings.Equal(rep.To):
 		status := n.survey.GroupStatus(asking, t.Info)
-		if rep.Obstacles = n.obstacles(asking, &status, rep.To); len(rep.Obstacles) > 0 && !r.DryRun {
+		if rep.Obstacles = n.obstacles(asking, &status, rep.To, false); len(rep.Obstacles) > 0 && !r.DryRun {
 			return rep, engine.ErrConflict.Because("group %q cannot switch now, and nothing was changed: %s", group, strings.Join(rep.Obstacles, "; "))
 		}
 		if !r.DryRun {
@@ -83,7 +83,7 @@ func (n *Node) checkSettings(info *service.GroupInfo, to service.EngineSettings)
 }
 
 // obstacles returns what stands in the way of a switch at present.
-func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service.EngineSettings) (all []string) {
+func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service.EngineSettings, isPurge bool) (all []string) {
 	v := n.views.Get()
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if err := v.NeedsLevel("a switch", level.Eras); err != nil {
@@ -94,7 +94,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		add("%s", err)
 	}
 	switch busy := operation.Blocker(operation.EngineSwitch, g, s); {
-	case busy == operation.EngineSwitch:
+	case busy == operation.EngineSwitch && !g.Switch.ChangesMembers():
 		add("a switch to %s is under way", g.Switch.Settings.Engine)
 	case s.Leader == "":
 		add("the group has no leader")
@@ -104,14 +104,19 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	nodes := n.survey.AskCluster(ctx, v.State, nil)
 	switched := s.GroupSpec
 	switched.SetEngineSettings(to)
+	isStopped := func(r service.ReplicaStatus) bool { return !r.Reachable || r.Err != "" || r.Era.Outside }
+	running := len(slices.DeleteFunc(slices.Clone(s.Replicas), isStopped))
+	goesOnWithout := g.SwitchesByMajority(v.State) && !isPurge && running > len(s.Replicas)/2
 	for _, r := range s.Replicas {
 		switch unable := placer.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
 		case !r.Reachable && nodes[r.Node].Reached:
 			add("node %s has not started its replica yet: retry in a moment", r.Name)
-		case (!r.Reachable || r.Err != "") && g.HasFixedMembers(v.State):
+		case isStopped(r) && goesOnWithout:
+			continue
+		case isStopped(r) && g.HasFixedMembers(v.State):
 			add("the replica on %s does not run, and every member must take part: start it; its engine cannot replace it, so if it is permanently lost, "+
-				"stop the group's writers, run 'diarchy group snapshot save %s FILE', and restore that into a new group", r.Name, s.Name)
-		case !r.Reachable || r.Err != "":
+				"stop the group's writers, run 'diarchy group snapshot save %s FILE', restore that into a new group, and destroy this one", r.Name, s.Name)
+		case isStopped(r):
 			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
 		case r.Machine.State != "running" && r.Machine.State != "slow":
 			add("the machine on %s is %s", r.Name, r.Machine.State)
@@ -136,7 +141,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 }
 
 func (n *Node) beginSwitch(ctx context.Context, s *service.GroupStatus, to service.EngineSettings, isPurge bool) error {
-	w := &service.Switch{To: service.Era{Number: s.Era.Number + 1, Terms: service.TermBaseAfter(max(s.Term, s.Era.TermBase()))}, Settings: to, Members: s.Membership.Members, Purge: isPurge}
+	w := &service.Switch{To: s.NextEra(), Settings: to, Members: s.Membership.Members, Purge: isPurge}
 	known, err := n.catalogue.Change(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Prepared, ID: s.ID, Eras: &service.Eras{Switch: w}, Nodes: s.Placed})
 	if err == nil && !known {
 		return switchGoesOn(s.Name)
@@ -191,7 +196,7 @@ func newPurger(n *Node) *purge.Purger {
 		ID: n.cfg.ID, Name: n.cfg.Name, CallTimeout: n.cfg.CallTimeout, Dir: n.dir, SharedLog: n.sharedLog, Views: n.views, Others: n.peerCalls,
 		Replicas: n.replicas, Survey: n.survey, Router: n.router, Catalogue: n.catalogue, CheckStates: n.CheckStates, Log: n.log,
 		Obstacles: func(ctx context.Context, s *service.GroupStatus) []string {
-			return n.obstacles(ctx, s, s.EngineSettings())
+			return n.obstacles(ctx, s, s.EngineSettings(), true)
 		},
 		NewEra: func(ctx context.Context, s *service.GroupStatus) error {
 			asking, cancel := context.WithTimeout(ctx, changeTimeout)

@@ -84,8 +84,11 @@ func (r partialRig) awaitProblem(through *rigNode, name, text string) (h service
 	return h
 }
 
+func manualUpgrade(c *NodeConfig) { c.ManualUpgrade = true }
+
 func TestWhatAPartialEngineLacksIsRefused(t *testing.T) {
-	withPartialEngine(t, "aaax", nil, func(r partialRig) {
+	withPartialEngine(t, "aaax", manualUpgrade, func(r partialRig) {
+		r.cluster.ReportLevel(level.MembersByEras - 1)
 		n, ctx := r.form(3)[0], r.ctx(10*time.Minute)
 		r.must(n.SetAutoMoves(ctx, false))
 		_, err := n.CreateGroup(ctx, partialSpec("notes"))
@@ -116,8 +119,9 @@ func TestWhatAPartialEngineLacksIsRefused(t *testing.T) {
 }
 
 func TestPartialEngineIsLeftAlone_extended(t *testing.T) {
-	eager := func(c *NodeConfig) { c.ReplaceAfter, c.BalanceLeaders = 2*time.Second, true }
+	eager := func(c *NodeConfig) { c.ReplaceAfter, c.BalanceLeaders, c.ManualUpgrade = 2*time.Second, true, true }
 	withPartialEngine(t, "aaabcb", eager, func(r partialRig) {
+		r.cluster.ReportLevel(level.MembersByEras - 1)
 		nodes := r.form(3)
 		n := nodes[0]
 		for i := range 4 {
@@ -179,9 +183,9 @@ func TestSwitchToAPartialEngineAndBack_extended(t *testing.T) {
 			r.eventually("the switch to "+name, func() bool { return switchTo(name) == nil })
 			r.propose(n, "notes", name)
 		}
-		r.refused("replace", n.Replace(ctx, "notes", "n2", "n4", false), engine.ErrUnsupported, "switch it to another engine")
-		r.eventually("the switch back", func() bool { return switchTo("raft") == nil })
 		r.must(n.Replace(ctx, "notes", "n2", "n4", false))
+		r.eventually("the switch back", func() bool { return switchTo("raft") == nil })
+		r.must(n.Replace(ctx, "notes", "n4", "n2", false))
 		if got := r.read(n, "notes"); got != "one partial raft partial raft partial" {
 			r.t.Errorf("the group has %q", got)
 		}
@@ -189,7 +193,7 @@ func TestSwitchToAPartialEngineAndBack_extended(t *testing.T) {
 }
 
 func TestPartialEngineNeedsItsLevelAndNoStandby(t *testing.T) {
-	withPartialEngine(t, "aaax", func(c *NodeConfig) { c.ManualUpgrade = true }, func(r partialRig) {
+	withPartialEngine(t, "aaax", manualUpgrade, func(r partialRig) {
 		r.cluster.ReportLevel(level.PartialEngines - 1)
 		n, ctx := r.form(3)[0], r.ctx(10*time.Minute)
 		r.create(n, "whole", 1)

@@ -33,7 +33,7 @@ func groupCommand(io stdio) *cobra.Command {
 	section(cmd, "Save its state and history", snapshotCommand(io), groupExportCommand())
 	section(cmd, "Move replicas and leaders",
 		changeCommand("add-learner", pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "Add a non-voting replica (a learner) on a node"),
-		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
+		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up; on an engine without learners, add a voter"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
 		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(),
@@ -85,6 +85,8 @@ type groupRow struct {
 // engineText names the engine in a list.
 func (r *groupRow) engineText() string {
 	switch {
+	case r.SwitchingTo != nil && r.SwitchingTo.Equal(service.EngineSettings{Engine: r.Engine, Durability: r.Durability, Options: r.Options}):
+		return fmt.Sprintf("%s (beginning era %d)", r.Engine, r.Era+1)
 	case r.SwitchingTo != nil:
 		return r.Engine + " (switching to " + r.SwitchingTo.Engine + ")"
 	case r.Era > 0:

@@ -361,8 +361,8 @@ type Features struct {
 	// A partial engine declares here what it cannot do. Nodes then refuse operations that need it,
 	// and packages enginetest and clustersim skip them. Snapshots are not optional.
 
-	// FixedMembers: a group keeps the members of Config.Bootstrap, which are all voters.
-	// Engine.Change is never called.
+	// FixedMembers: an engine keeps the members of Config.Bootstrap, which are all voters. Engine.Change is never called.
+	// To change a group's members, nodes start the engine again with an empty Dir and another Bootstrap.
 	FixedMembers bool
 	// UntrimmedLog: the engine never discards an entry, so it need not send snapshots to other replicas.
 	// It still stores its own, and reports the newest to Host.Install when it starts.

@@ -75,23 +75,47 @@ func TermBaseAfter(t engine.Term) engine.Term {
 	return ((t+TermsPerEra/2)/TermsPerEra + 1) * TermsPerEra
 }
 
+// NextEra returns the era that a switch would begin now. The catalogue adds its ID and level.
+func (s *GroupStatus) NextEra() Era {
+	return Era{Number: s.Era.Number + 1, Terms: TermBaseAfter(max(s.Term, s.Era.TermBase()))}
+}
+
 // A Switch is a change of era that is under way. It is never modified.
 type Switch struct {
 	To       Era            `json:"to"`
 	Settings EngineSettings `json:"settings"`
 	// Members found the new era.
 	Members []engine.Member `json:"members"`
-	// Decided: all members have started the new engine, and a leader may seal. Only a leader can still
+	// Decided: the members have started the new engine, and a leader may seal. Only a leader can still
 	// call the switch off: see Eras.Unsealed.
 	Decided bool `json:"decided,omitempty"`
+	// ByMajority: the old engine has fixed members, and the decision does not wait for a minority. Late lists the
+	// members that had not started the new engine at the decision.
+	ByMajority bool            `json:"by_majority,omitempty"`
+	Late       []engine.NodeID `json:"late,omitempty"`
+	// Joins is the member that only the new era has, and Leaves the one that only the old era has. If they are the
+	// same node, a new replica there takes the place of an earlier one.
+	Joins  engine.NodeID `json:"joins,omitempty"`
+	Leaves engine.NodeID `json:"leaves,omitempty"`
 	// Purge: the settings stay, and the new era only replaces the log.
 	Purge bool `json:"purge,omitempty"`
+}
+
+// ChangesMembers reports whether the new era is a step of a move. Its settings are then those of the old one.
+func (w *Switch) ChangesMembers() bool { return w.Joins != "" || w.Leaves != "" }
+
+// A Founding has what a late member needs to found an era: those fields of its finished Switch. It is never modified.
+type Founding struct {
+	Members []engine.Member `json:"members"`
+	Late    []engine.NodeID `json:"late"`
 }
 
 // Eras is how far a group has come with its switches. The group's spec has the settings of Era.
 type Eras struct {
 	Era    Era     `json:"era,omitzero"`
 	Switch *Switch `json:"switch,omitempty"`
+	// Founding is set if Era has late members.
+	Founding *Founding `json:"founding,omitempty"`
 	// CalledOff says why the latest switch was called off, if it was.
 	CalledOff string `json:"called_off,omitempty"`
 	// Unsealed is 0 unless a decided switch was called off in this era, because its engine had stopped
@@ -131,8 +155,13 @@ type EraStatus struct {
 	ID     uint64 `json:"id,omitempty"`
 	// Anchored: the replica has a snapshot in that era, so it needs no earlier one. It is false in era 0.
 	Anchored bool `json:"anchored,omitempty"`
+	// Base is that era's. Outside: the replica has no part in that era, and runs no engine for it.
+	Base    engine.Position `json:"base,omitempty"`
+	Outside bool            `json:"outside,omitempty"`
 	// Next is the ID of the next era, once the replica has durably started its engine. NextErr says why
 	// it has not.
 	Next    uint64 `json:"next,omitempty"`
 	NextErr string `json:"next_error,omitempty"`
+	// LeadsNext: the replica leads the next era, which has its first entry.
+	LeadsNext bool `json:"leads_next,omitempty"`
 }

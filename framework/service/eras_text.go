@@ -57,13 +57,13 @@ func (g *GroupInfo) TermText(t engine.Term, own func(engine string, t engine.Ter
 func (g *GroupInfo) ErasText(progress string) string {
 	switch {
 	case g.Switch != nil && g.Switch.Settings.Equal(g.EngineSettings()):
-		return "a purge replaces the log by switching to a new engine with the same settings: " + progress
+		return "a purge or a change of members begins a new era with the same settings: " + progress
 	case g.Switch != nil:
 		return fmt.Sprintf("switching from %s to %s: %s", g.EngineSettings(), g.Switch.Settings, progress)
 	case g.CalledOff != "":
 		return fmt.Sprintf("the latest switch was called off, and the group has stayed on %s: %s", g.EngineSettings(), g.CalledOff)
 	case g.Era.Number > 0:
-		return fmt.Sprintf("era %d: each switch of the engine begins an era, and this one runs on %s", g.Era.Number, g.EngineSettings())
+		return fmt.Sprintf("era %d: each switch of the engine begins an era, as does a change of members on a partial engine; this one runs on %s", g.Era.Number, g.EngineSettings())
 	}
 	return ""
 }

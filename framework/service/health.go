@@ -202,7 +202,7 @@ type GroupSummary struct {
 	Replicas []ReplicaSummary `json:"replicas"`
 	// Switching is true during a switch of engines.
 	Switching bool `json:"switching,omitempty"`
-	// FixedMembers is true if the group's engine cannot change its members, so that no lost replica can be replaced.
+	// FixedMembers is true if the group cannot change its members, so that no lost replica can be replaced.
 	FixedMembers bool `json:"fixed_members,omitempty"`
 }
 

@@ -173,6 +173,8 @@ const (
 	Seeds = 10
 	// QuorumReads: for a read, a follower may ask other voters for their terms. On raft, it may ask its leader for the read index.
 	QuorumReads = 10
+	// MembersByEras: a group whose engine has fixed members switches without a minority, and changes its members by a new era.
+	MembersByEras = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

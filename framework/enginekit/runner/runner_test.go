@@ -49,7 +49,7 @@ func TestCorruptFilesStopOnlyThatReplica(t *testing.T) {
 			g.stop(f)
 			f.damage(text)
 			err := g.start(f)
-			if !engine.IsBeyondRepair(err) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "group snapshot save") {
+			if !engine.IsBeyondRepair(err) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "how to replace it") {
 				g.t.Errorf("%v, want %q and advice", err, want)
 			}
 			g.write(1)

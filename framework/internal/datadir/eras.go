@@ -19,18 +19,18 @@ type EarlierEra struct {
 	Entered  service.Era            `json:"entered,omitzero"`
 }
 
-// TakesEras reports whether the record moves on to the catalogue's eras, given the position that the replica
-// has applied. The catalogue may be an old copy, or may have lost commands, so the eras never go back.
-func (r *Record) TakesEras(e *service.Eras, applied engine.Position) bool {
+// TakesEras reports whether the record moves on to the catalogue's eras, given the position up to which the
+// replica has the committed log. The catalogue may be an old copy, or may have lost commands, so the eras never go back.
+func (r *Record) TakesEras(e *service.Eras, committed engine.Position) bool {
 	own := &r.Group.Eras
 	// The log may end with the seal of a switch that was called off, until a later leader's entries have replaced it.
-	mayHaveSeal := r.mayBeSealed() && e.Era.ID == own.Era.ID && e.Unsealed > own.Unsealed && applied < e.Unsealed
+	mayHaveSeal := r.mayBeSealed() && !r.isOutside() && e.Era.ID == own.Era.ID && e.Unsealed > own.Unsealed && committed < e.Unsealed
 	return !own.Supersedes(e) && !mayHaveSeal
 }
 
 // Adopt copies a group from the catalogue into a record.
-func (r *Record) Adopt(g *catalogue.Group, applied engine.Position) {
-	own, takes := r.Group, r.TakesEras(&g.Eras, applied)
+func (r *Record) Adopt(g *catalogue.Group, committed engine.Position) {
+	own, takes := r.Group, r.TakesEras(&g.Eras, committed)
 	r.Group, r.Created = g.GroupInfo, g.Created
 	switch {
 	case !takes:
@@ -81,10 +81,17 @@ func (r *Record) forgetRan(era uint64) {
 	r.Ran = slices.DeleteFunc(slices.Clone(r.Ran), func(id uint64) bool { return id == era })
 }
 
-// mayBeSealed reports whether any member can have sealed the record's era. None does before all have run the next.
+// mayBeSealed reports whether any member can have sealed the record's era for the record's switch. None does before all
+// have run the next era, unless a majority is enough.
 func (r *Record) mayBeSealed() bool {
 	w := r.Group.Switch
-	return w != nil && (w.Decided || slices.Contains(r.Ran, w.To.ID))
+	return w != nil && (w.Decided || w.ByMajority || slices.Contains(r.Ran, w.To.ID))
+}
+
+// isOutside reports whether the replica has no log of the era that a switch by a majority ends.
+func (r *Record) isOutside() bool {
+	w := r.Group.Switch
+	return w != nil && w.ByMajority && !r.hasRun(r.Group.Era.ID)
 }
 
 // dropSwitch forgets the switch that is under way.

@@ -27,6 +27,9 @@ type Record struct {
 	Started bool `json:"started,omitempty"`
 	// Ran has the IDs of the eras of Group, other than the first, whose engines have run here.
 	Ran []uint64 `json:"ran,omitempty"`
+	// FirstEra is the lowest ID of an era that this replica may found. An earlier replica on this node may have voted in
+	// the eras before. It is 0 if none of those could be founded any more.
+	FirstEra uint64 `json:"first_era,omitempty"`
 	// Entered is the latest era whose seal this replica has seen committed, with its base. A stopped engine
 	// cannot tell that, and a recovery must know.
 	Entered service.Era `json:"entered,omitzero"`
@@ -163,7 +166,9 @@ func (d *Dir) OpenRecords(self engine.NodeID, v *view.View, hosted bool) ([]Reco
 	}
 	for _, g := range v.State.Groups {
 		if hosted && !known[g.ID] && slices.Contains(g.Placed, self) {
-			records = append(records, Record{Group: g.GroupInfo, Created: g.Created, Started: true, Ran: []uint64{g.Era.ID}})
+			lost := NewRecord(v.State, &g)
+			lost.Started, lost.Ran = true, []uint64{g.Era.ID}
+			records = append(records, lost)
 		}
 	}
 	return records, nil

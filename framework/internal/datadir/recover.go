@@ -259,6 +259,7 @@ func (r *recovery) prepare(ctx context.Context, draft string) (Record, error) {
 	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)
 	record.Group.Placed, record.Recovered = r.peers, r.peers
 	record.Founders, record.Earlier, record.Started, record.Removed = nil, nil, false, false
+	record.Group.Founding = nil
 	held, outcome, err := r.recoverEras(ctx, draft, &record)
 	if err != nil {
 		return Record{}, fmt.Errorf("on a copy of %s: %w", r.source, err)
@@ -309,6 +310,10 @@ func (r *recovery) printNextSteps(record Record) {
 				r.printf("  %s", r.name(id))
 			}
 		}
+	}
+	if r.mayHaveMissedSwitch() {
+		r.printf("Then start the node. Members left behind are refused; add new ones with 'diarchy group promote'.")
+		return
 	}
 	if r.c.Engines[record.Group.Engine].Features.HasFixedMembers() {
 		r.printf("Then start the node. Members left behind are refused, and engine %s cannot add new ones.", record.Group.Engine)

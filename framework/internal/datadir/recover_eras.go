@@ -33,15 +33,27 @@ type recoveredEra struct {
 
 // checkSurvivors returns an error if the peers could end up in different eras.
 func (r *recovery) checkSurvivors() error {
-	if len(r.peers) == 1 || !r.record.mayBeSealed() {
+	g, or := &r.record.Group, ""
+	const onlyOne = "run --dry-run on each with only its own name in --peers, recover the one that holds the most, and add the others again"
+	switch {
+	case len(r.peers) == 1:
+		return nil
+	case r.mayHaveMissedSwitch():
+		return engine.ErrConflict.Because("nothing was changed: a replica on engine %q may have missed a switch or a change of members, "+
+			"so only one survivor can go on: %s", g.Engine, onlyOne)
+	case !r.record.mayBeSealed():
 		return nil
 	}
-	g, or := &r.record.Group, ""
 	if !g.Decided() {
 		or = fmt.Sprintf("; or, if the system group has its quorum, start the survivors, run 'diarchy group engine %s --cancel', and recover then", g.Name)
 	}
-	return engine.ErrConflict.Because("nothing was changed: group %q was switching its engine, so only one survivor can go on: "+
-		"run --dry-run on each with only its own name in --peers, recover the one that holds the most, and add the others again%s", g.Name, or)
+	return engine.ErrConflict.Because("nothing was changed: group %q was switching its engine, so only one survivor can go on: %s%s", g.Name, onlyOne, or)
+}
+
+// mayHaveMissedSwitch reports whether the group can have sealed the replica's era, whatever its record says.
+func (r *recovery) mayHaveMissedSwitch() bool {
+	g := &r.record.Group
+	return r.node.Format >= level.MembersByEras && !g.System && r.c.Engines[g.Engine].Features.HasFixedMembers()
 }
 
 // prepareLatest is prepare, for the latest era in which the replica has a state.
@@ -80,7 +92,7 @@ func (r *recovery) raiseTerms(record *Record) {
 	if r.record.mayBeSealed() {
 		known = max(known, r.record.Group.Switch.To.TermBase())
 	}
-	if known == 0 || r.node.Format < level.SwitchesEnd {
+	if known == 0 && !r.mayHaveMissedSwitch() || r.node.Format < level.SwitchesEnd {
 		return
 	}
 	era := &record.Group.Era
@@ -102,7 +114,7 @@ func (r *recovery) recoverEras(ctx context.Context, draft string, record *Record
 	}
 	var seal engine.Position
 	var term engine.Term
-	if r.record.mayBeSealed() && g.Durability != "memory" { // a log in memory has gone with its process
+	if (r.record.mayBeSealed() || r.mayHaveMissedSwitch()) && g.Durability != "memory" { // a log in memory has gone with its process
 		c := r.engineConfig(draft, g.Era, g.EngineSettings())
 		c.Group.Incarnation, c.Level = record.Group.Incarnation, r.node.Format
 		if seal, term, err = eras.FindSeal(ctx, r.c.Engines[g.Engine], c); err != nil {
@@ -111,6 +123,8 @@ func (r *recovery) recoverEras(ctx context.Context, draft string, record *Record
 	}
 	held = []recoveredEra{now}
 	switch w := g.Switch; {
+	case seal != 0 && w == nil:
+		return nil, "", errUnknownSwitch
 	case seal != 0:
 		held[0].Last = seal // later entries are void
 		held, outcome, err = r.goOnSwitching(ctx, draft, record, held[0], term)
@@ -131,6 +145,9 @@ func (r *recovery) recoverEras(ctx context.Context, draft string, record *Record
 	return held, outcome, errors.Join(err, r.dir.removeEras(filepath.Join(draft, replicaDir), record.eraIDs()))
 }
 
+var errUnknownSwitch = errors.New("this replica's log ends with a switch that its node has not heard of: recover on another survivor, " +
+	"or let this node run until it has the catalogue, and try again")
+
 var errSealUncertain = errors.New("this replica has not seen the old engine agree on that position, so commands may be missing before " +
 	"those of the new engine; if another survivor's --dry-run shows both eras, recover that one instead")
 
@@ -138,6 +155,7 @@ var errSealUncertain = errors.New("this replica has not seen the old engine agre
 func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *Record, sealed recoveredEra, term engine.Term) (held []recoveredEra, outcome string, err error) {
 	w := *record.Group.Switch
 	w.Members, w.Decided = r.members(), true
+	w.Late, w.Joins, w.Leaves = nil, "", ""
 	w.To.Terms = max(w.To.Terms, service.TermBaseAfter(sealed.TermBase()+term))
 	record.Group.Switch, held = &w, []recoveredEra{sealed}
 	record.Entered = w.To

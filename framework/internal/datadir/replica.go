@@ -23,7 +23,7 @@ func (d *Dir) PrepareReplica(record Record) (storage.FS, string, error) {
 		return nil, "", nil
 	}
 	dir := d.replicaPath(record.Group.ID)
-	if era := record.Group.Era.ID; record.Started && era == 0 || slices.Contains(record.Ran, era) {
+	if era := record.Group.Era.ID; record.Started && era == 0 && record.FirstEra == 0 || slices.Contains(record.Ran, era) {
 		if err := d.CheckEra(record.Group.ID, era); err != nil {
 			return nil, "", err
 		}

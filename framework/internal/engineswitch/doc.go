@@ -11,5 +11,6 @@
 //   - a leader seals only after the catalogue has accepted its decision in its present term;
 //   - no step depends on memory that a new leader or a restart would lack, so any later leader can take over.
 //
-// Read engineswitch.go first, then the method "step" in steps.go. lead.go has the leader's part.
+// Read engineswitch.go first, then the method "step" in steps.go. lead.go has the leader's part, and
+// decision.go its rules.
 package engineswitch

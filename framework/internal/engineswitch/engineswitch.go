@@ -43,6 +43,8 @@ type Hosted interface {
 	Report() health.Report
 	// CanReopen reports whether an engine has failed and may be started again.
 	CanReopen(*engine.Status) bool
+	// StepDown asks the node to close and open the replica, if that still leads without a state. It does not wait.
+	StepDown()
 }
 
 // Switcher belongs to one replica, and lasts while that is closed and opened again. It is safe for concurrent use.
@@ -61,6 +63,17 @@ type Switcher struct {
 // New returns the switcher of a group's replica.
 func New(c *Config, group engine.UUID, r Hosted) *Switcher {
 	return &Switcher{cfg: c, id: group, hosted: r}
+}
+
+// Era returns how the replica starts the engine of one of its record's eras.
+func (h *Switcher) Era(record *datadir.Record, era service.Era, with service.EngineSettings, driver engine.Driver) replica.EraConfig {
+	// Another node's binary may declare what this one's does not, and the catalogue goes by that.
+	isFixed := driver.Features.HasFixedMembers() || catalogue.RestrictionsOf(h.cfg.Views.Get().State, with.Engine).FixedMembers
+	isFixed = isFixed && !record.Group.System
+	part := record.PartIn(era.ID, h.cfg.ID, isFixed)
+	return replica.EraConfig{
+		Era: era, Driver: driver, Durability: with.Durability, Options: with.Options, Bootstrap: part.Founders, Outside: part.Outside, MayEnd: isFixed,
+	}
 }
 
 // Start starts a goroutine that takes the open replica to the eras of its record, if there may be work for
@@ -94,12 +107,12 @@ func (h *Switcher) SwitchFor() time.Duration {
 // Status is what the open replica tells the leader.
 func (h *Switcher) Status(g *replica.Group) service.EraStatus {
 	s := g.Eras()
-	out := service.EraStatus{Number: s.Now.Number, ID: s.Now.ID, Anchored: s.Anchored}
+	out := service.EraStatus{Number: s.Now.Number, ID: s.Now.ID, Anchored: s.Anchored, Base: s.Now.Base, Outside: s.Outside}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.hosted.Record()
 	if slices.Contains(record.Ran, s.Next) {
-		out.Next = s.Next
+		out.Next, out.LeadsNext = s.Next, s.NextStatus.Role == engine.RoleLeader && s.NextStatus.Commit > 0
 	}
 	if w := record.Group.Switch; w != nil && w.To.ID == h.unprepared {
 		out.NextErr = h.why

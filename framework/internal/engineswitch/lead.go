@@ -3,7 +3,6 @@ package engineswitch
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -18,6 +17,8 @@ const (
 	// prepareWithin is how long a leader waits for all members, or for the new engine, before it calls a
 	// switch off. The group's members cannot be changed meanwhile.
 	prepareWithin = 30 * time.Second
+	// stragglersWithin is how long it waits for members that answer, if a majority is enough.
+	stragglersWithin = 3 * time.Second
 	// alignWithin is how long it waits to lead the next era too. Otherwise clients must find another leader.
 	alignWithin = 3 * time.Second
 	// anchorWithin is how long it keeps the old era for a minority, whose replicas must then get a whole state.
@@ -38,12 +39,23 @@ func (c *course) leadDecision(ctx context.Context, info *service.GroupInfo, begu
 		delete(c.since, "prepare")
 		return nil
 	}
-	leadsBoth := c.g.Eras().NextStatus.Role == engine.RoleLeader
+	eras := c.g.Eras()
+	if eras.NextOutside {
+		next := leaderOfNext(w, c.memberEras(ctx, w.Members))
+		begun = next != ""
+		if begun && next != w.Joins && c.g.CanTransfer() && c.waited(w.To.ID, "align") <= alignWithin {
+			c.g.HandOver(ctx, next, "its replica leaves the group")
+			return nil
+		}
+	}
+	leadsBoth := eras.NextStatus.Role == engine.RoleLeader
 	ready := begun && (c.waited(w.To.ID, "align") > alignWithin || leadsBoth)
 	if w.Decided {
 		return c.leadSeal(ctx, info, s.Term, begun, ready)
 	}
-	lacks, hopeless := unprepared(w, s.Membership, c.memberEras(ctx, w.Members), c.cfg.Views.Get().State.NameOf)
+	isPatient := c.waited(w.To.ID, "prepare") <= stragglersWithin
+	r := judge(w, s.Membership, c.memberEras(ctx, w.Members), isPatient, c.cfg.Views.Get().State.NameOf)
+	lacks := r.lacks
 	if lacks == "" && !ready {
 		lacks = "the new engine has not found a leader"
 	}
@@ -53,8 +65,10 @@ func (c *course) leadDecision(ctx context.Context, info *service.GroupInfo, begu
 		if err := c.confirmLead(ctx, s.Term); err != nil {
 			return err
 		}
-		return c.decide(ctx, info, s.Term)
-	case hopeless || c.waited(w.To.ID, "prepare") > c.prepareLimit():
+		decided := *w
+		decided.Late = r.late
+		return c.decide(ctx, &decided, s.Term)
+	case r.hopeless || c.waited(w.To.ID, "prepare") > c.prepareLimit():
 		c.cfg.Log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
 		return c.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
 	}
@@ -78,7 +92,7 @@ func (c *course) leadSeal(ctx context.Context, info *service.GroupInfo, term eng
 	}
 	switch {
 	case ready && c.decided != decision{era, term}:
-		return c.decide(ctx, info, term)
+		return c.decide(ctx, info.Switch, term)
 	case ready:
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 		defer cancel()
@@ -89,10 +103,10 @@ func (c *course) leadSeal(ctx context.Context, info *service.GroupInfo, term eng
 	return nil
 }
 
-func (c *course) decide(ctx context.Context, info *service.GroupInfo, term engine.Term) error {
-	err := c.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
+func (c *course) decide(ctx context.Context, w *service.Switch, term engine.Term) error {
+	err := c.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &service.Eras{Switch: w}})
 	if err == nil {
-		c.decided = decision{info.Switch.To.ID, term}
+		c.decided = decision{w.To.ID, term}
 	}
 	return err
 }
@@ -122,29 +136,6 @@ func (c *course) confirmLead(ctx context.Context, term engine.Term) error {
 	return c.g.ConfirmLead(ctx, term)
 }
 
-// unprepared returns why a switch cannot be decided yet, or "", and whether waiting is in vain.
-func unprepared(w *service.Switch, now engine.Membership, members map[engine.NodeID]memberEra, name func(engine.NodeID) string) (lacks string, hopeless bool) {
-	if len(now.Members) != len(w.Members) || slices.ContainsFunc(w.Members, func(m engine.Member) bool { return !slices.Contains(now.Members, m) }) {
-		return "the group's members have changed", true
-	}
-	for _, m := range w.Members {
-		switch s, answers := members[m.ID]; {
-		case s.NextErr != "":
-			return fmt.Sprintf("%s cannot start the new engine: %s", name(m.ID), s.NextErr), true
-		case s.quarantined && s.Next != w.To.ID:
-			return name(m.ID) + " cannot start the new engine: it is quarantined", true
-		case !answers:
-			lacks = name(m.ID) + " does not answer"
-		case s.Next != w.To.ID:
-			lacks = name(m.ID) + " has not started the new engine"
-		}
-	}
-	if lacks == "" && !now.Committed {
-		lacks = "a change of members is under way"
-	}
-	return lacks, false
-}
-
 // leadFinish finishes a switch when the old era is no longer needed.
 func (c *course) leadFinish(ctx context.Context, info *service.GroupInfo, in service.Era) error {
 	if c.g.EngineStatus().Role != engine.RoleLeader {
@@ -159,34 +150,13 @@ func (c *course) leadFinish(ctx context.Context, info *service.GroupInfo, in ser
 	return c.tell(ctx, catalogue.Command{Stage: catalogue.Reached, Spec: &spec, Eras: &service.Eras{Era: in, ErasAt: info.ErasAt}})
 }
 
-// anchored reports whether a majority of the voters has a snapshot in the new era, and whether all members
-// that answer and are not quarantined have one.
-func anchored(w *service.Switch, members map[engine.NodeID]memberEra) (majority, all bool) {
-	have, voters, all := 0, 0, true
-	for _, m := range w.Members {
-		s, answers := members[m.ID]
-		has := s.ID == w.To.ID && s.Anchored
-		if all = all && (has || !answers || s.quarantined); m.Suffrage != engine.Voter {
-			continue
-		}
-		if voters++; has {
-			have++
-		}
-	}
-	return have > voters/2, all
-}
-
-// memberEra is how far a member has come. One that is quarantined takes no snapshot until an operator gives it
-// another's state, so it neither starts a new engine nor has any use for the old one.
-type memberEra struct {
-	service.EraStatus
-	quarantined bool
-}
-
-// memberEras asks the members how far they have come. Those that do not answer, or do not run, are missing.
+// memberEras asks the members how far they have come. Those that do not answer, do not run, or are of another
+// incarnation are missing.
 func (c *course) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]memberEra {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout/2)
 	defer cancel()
+	info := c.hosted.Record().Group
+	skipsGone := info.Switch != nil && info.Switch.ByMajority // each step would wait for a dead member
 	answers := make(chan service.ReplicaStatus, len(members))
 	for _, m := range members {
 		go func() {
@@ -194,8 +164,14 @@ func (c *course) memberEras(ctx context.Context, members []engine.Member) map[en
 				answers <- c.hosted.Report().Status
 				return
 			}
-			reports, _ := c.cfg.Others.AskStatus(ctx, m.ID, []engine.UUID{c.id})
-			answers <- reports[c.id].Status
+			var status service.ReplicaStatus
+			if !skipsGone || !c.cfg.Others.Gossip.Gone(m.ID) {
+				reports, _ := c.cfg.Others.AskStatus(ctx, m.ID, []engine.UUID{c.id})
+				if r := reports[c.id]; r.Incarnation == info.Incarnation {
+					status = r.Status
+				}
+			}
+			answers <- status
 		}()
 	}
 	out := map[engine.NodeID]memberEra{}

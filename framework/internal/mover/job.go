@@ -164,15 +164,19 @@ func (j *job) result(g plan.Group) error {
 		done = slices.Contains(g.Voters(), j.To) && !slices.Contains(g.Voters(), j.From)
 	}
 	if fresh := health.Of(g.Status, j.To); j.InPlace() {
-		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == ""
+		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == "" && !fresh.Era.Outside
 	}
-	switch {
+	switch fresh, byEras := health.Of(g.Status, j.To), g.ChangesByEras(g.State); {
+	case done && byEras && j.Back && j.To != "" && !fresh.Condition.Works():
+		return engine.ErrMaybe.Because("the members of group %q have changed, but the new %s: repair or replace it, see 'diarchy group status %[1]s'", g.Name, health.Describe(fresh))
 	case done && j.InPlace() && j.members != nil && *j.members == g.Status.Membership.ID: // it has started automatically meanwhile
 		return g.StaysInPlace(j.To)
-	case done && (!j.Back || j.From != "" && !j.InPlace()):
+	case done && (!j.Back || byEras || j.From != "" && !j.InPlace()):
 		return nil
 	case j.aborted != nil:
 		return j.aborted
+	case byEras && g.CalledOff != "":
+		return engine.ErrConflict.Because("group %q has kept its members, because their new era was called off: %s", g.Name, g.CalledOff)
 	}
 	return engine.ErrNotCaughtUp.Because("group %q: the change was given up or called off meanwhile; the log of the leader of the group system may say why", g.Name)
 }
@@ -197,6 +201,9 @@ func (j *job) step(whole context.Context, g plan.Group) error {
 		return step.Wait
 	case step.Stage != "":
 		return j.reach(ctx, step.Stage, health.Of(g.Status, j.To).Suffrage == engine.Voter.String())
+	case step.Era != nil:
+		j.cfg.Log.Info("a step of a move", "group", g.Name, "step", "new era", "joins", g.State.NameOf(step.Era.Joins), "leaves", g.State.NameOf(step.Era.Leaves))
+		return j.record(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Prepared, Eras: &service.Eras{Switch: step.Era}, Move: &catalogue.Move{ID: j.ID}})
 	case j.recorded && !j.isCurrent(ctx):
 		return engine.ErrNoQuorum.Because("the leader of the group system has not confirmed the move")
 	}

@@ -25,7 +25,7 @@ func TestResultOfAnEndedMove(t *testing.T) {
 		"learner added":         {job{Move: catalogue.Move{To: "b"}}, []engine.NodeID{"a", "b"}, nil},
 		"learner added, undone": {job{Move: catalogue.Move{To: "b", Back: true}, aborted: reason}, []engine.NodeID{"a", "b"}, reason},
 	} {
-		g := plan.Group{Group: &catalogue.Group{GroupInfo: service.GroupInfo{Placed: c.placed}}, Status: &service.GroupStatus{}}
+		g := plan.Group{State: new(catalogue.State), Group: &catalogue.Group{GroupInfo: service.GroupInfo{Placed: c.placed}}, Status: &service.GroupStatus{}}
 		if err := c.job.result(g); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

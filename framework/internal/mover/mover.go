@@ -92,6 +92,9 @@ func (mv *Mover) change(ctx context.Context, group string, change func(context.C
 
 // changeIn makes one step of a membership change, or what is still missing of it.
 func (mv *Mover) changeIn(ctx context.Context, t router.Target, r service.ChangeRequest) error {
+	if v := mv.cfg.Views.Get(); v.ByID[t.Info.ID] != nil && v.ByID[t.Info.ID].ChangesByEras(v.State) {
+		return mv.changeByEra(ctx, t, r)
+	}
 	id, err := mv.memberNamed(ctx, t.Info, r.Node, r.Op == engine.AddLearner)
 	if err != nil {
 		return err
@@ -121,6 +124,31 @@ func (mv *Mover) changeIn(ctx context.Context, t router.Target, r service.Change
 		}
 	default:
 		err = engine.ErrInvalid.Because("unknown membership step %d", r.Op)
+	}
+	return err
+}
+
+// changeByEra is changeIn for a group whose engine has fixed members. Each change is a move.
+func (mv *Mover) changeByEra(ctx context.Context, t router.Target, r service.ChangeRequest) error {
+	id, err := mv.memberNamed(ctx, t.Info, r.Node, r.Op != engine.Remove)
+	if err != nil {
+		return err
+	}
+	calledOff := false
+	if r.Op == engine.Remove {
+		calledOff, err = mv.cancelMove(ctx, t, id, r)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = mv.move(ctx, t, r.Force, func(g plan.Group) (*catalogue.Move, error) {
+		if r.BasedOn != 0 && !calledOff && g.CheckSteady() == nil && r.BasedOn != g.Status.Membership.ID {
+			return nil, engine.ErrMembershipChanged
+		}
+		return g.ChangeByEra(engine.Change{Op: r.Op, Node: id}, r.Force)
+	})
+	if calledOff && errors.Is(err, engine.ErrNoSuchNode) {
+		return nil
 	}
 	return err
 }

@@ -55,7 +55,7 @@ func (g Group) checkFree() error {
 	switch busy, err := operation.Blocker(operation.Move, g.Group, g.Status), g.CheckSteady(); {
 	case g.HasFixedMembers(g.State):
 		return g.CheckMembersCanChange(g.State)
-	case busy == operation.EngineSwitch:
+	case busy == operation.EngineSwitch && !g.Switch.ChangesMembers():
 		return engine.ErrChangeInProgress.Because("group %q has to finish its switch to %s first: %s", g.Name, g.Switch.Settings, g.Status.SwitchProgress())
 	case err != nil || busy == operation.None:
 		return err
@@ -66,10 +66,10 @@ func (g Group) checkFree() error {
 
 // describe is for an operation that is in progress.
 func (g Group) describe(busy operation.Kind) string {
-	switch busy {
-	case operation.Move:
+	switch {
+	case g.Move != nil && (busy == operation.Move || busy == operation.EngineSwitch):
 		return health.DescribeMove(g.State, g.Move, g.Status)
-	case operation.EngineSwitch:
+	case busy == operation.EngineSwitch:
 		return "it is switching its engine"
 	}
 	return "its " + string(busy) + " is under way"
@@ -103,6 +103,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 		return g.Move, nil
 	case err != nil:
 		return nil, err
+	case from == to && health.Of(g.Status, from).Era.Outside && g.isMember(from):
+		return &catalogue.Move{From: from, To: to, Vote: true}, nil
 	case from == to && g.isMember(from) && lacksOnlyItsMachine(health.Of(g.Status, from)):
 		return nil, engine.ErrConflict.Because("the replica on %s has not stopped, so it would stay as it is: only its machine does not run. "+
 			"'diarchy group rebuild %s %[1]s' gives that the leader's state", name(from), g.Name)
@@ -118,6 +120,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 		return nil, engine.ErrNoSuchNode.Because("group %q: neither %s nor %s is a member", g.Name, name(from), name(to))
 	case g.isVoter(from) && g.isVoter(to) && h.Voters <= h.Wanted:
 		return nil, engine.ErrConflict.Because("node %s is a voter of group %q already, so the group would have one voter fewer: choose another node, or use 'diarchy group remove'", name(to), g.Name)
+	case !g.owesVote(from) && g.ChangesByEras(g.State): // an interrupted change has left it, and no learner can take its place
+		return &catalogue.Move{From: from}, nil
 	case g.owesVote(from) && g.State.CheckVotes(to) != nil:
 		return nil, g.State.CheckVotes(to)
 	}

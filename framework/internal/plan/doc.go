@@ -1,5 +1,5 @@
 // Package plan decides how the members of a group change: which move begins (begin.go), what the next
-// step of a move is (next.go), which moves the cluster chooses itself (rebalance.go), how long
+// step of a move is (next.go, and eras.go for engines with fixed members), which moves the cluster chooses itself (rebalance.go), how long
 // those wait (waits.go), which moves a standby calls for (standby.go), and what a take-over does (takeover.go).
 //
 // Its functions ask no node, read no clock and change nothing. They get the catalogue, and the

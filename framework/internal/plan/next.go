@@ -13,8 +13,9 @@ import (
 type Step struct {
 	// Change is for the group's leader. It holds only for the membership that the step was chosen by.
 	Change engine.Change
-	// Stage is for the catalogue.
+	// Stage is for the catalogue, and so is Era: a switch to other members.
 	Stage catalogue.Stage
+	Era   *service.Switch
 	// Wait says why there is nothing to do now. Stalled is true if that is a fault of the new replica,
 	// and not just slowness.
 	Wait    error
@@ -41,6 +42,9 @@ func change(op engine.ChangeOp, id engine.NodeID) Step {
 // Next returns the next step of a move. The old replica goes only when the new one has its place,
 // and works.
 func (g Group) Next(m *catalogue.Move, a Attempt) Step {
+	if g.ChangesByEras(g.State) {
+		return g.nextByEra(m, a)
+	}
 	step := g.next(m, a)
 	if held, is := g.heldByStates(m, step.Change); is {
 		return held

@@ -216,7 +216,7 @@ func trueFirst(a, b bool) int {
 // grow gives a group the next votes that it lacks: first the learners, and then one move that promotes them all.
 func (d *draft) grow(l *layout) bool {
 	votes := d.state.VotesToGain(l.Group.Group, len(l.voters))
-	if votes == 0 || votes > len(l.spare()) {
+	if votes == 0 || votes > len(l.spare()) || len(l.voters) == 1 && l.ChangesByEras(d.state) { // the last could stay at two voters
 		return false
 	}
 	add, promote := service.RestoreVoters, service.RestoreVoters
@@ -227,6 +227,10 @@ func (d *draft) grow(l *layout) bool {
 	var chosen []engine.NodeID
 	for range votes {
 		to := d.bestFor(l, voters, spare)
+		if l.ChangesByEras(d.state) { // it has no learners, and gains one voter at a time
+			d.propose(l, catalogue.Move{To: to, Vote: true}, promote)
+			return true
+		}
 		if !slices.Contains(l.learners, to) {
 			d.propose(l, catalogue.Move{To: to}, add)
 		}

@@ -38,7 +38,7 @@ func Unsettled(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 
 func isUnsettled(s *catalogue.State, g *catalogue.Group) bool {
 	have, wanted := s.StandbyReplicas(g)
-	return (len(have) < wanted || len(s.StrayVoters(g)) > 0 || len(s.On(catalogue.Out, g.Placed)) > 0) && !g.HasFixedMembers(s)
+	return (len(have) < wanted || len(s.StrayVoters(g)) > 0 || len(s.On(catalogue.Out, g.Placed)) > 0) && !g.HasOnlyVoters(s)
 }
 
 // Settle returns the moves after which the groups are where the sites want them. Those of one group are in the order

@@ -31,6 +31,8 @@ func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool
 	case undecided && serves(m.From):
 		return Step{Refusal: engine.ErrConflict.Because("the states of group %q differ and no majority decides, so node %s keeps its vote: "+
 			"see 'diarchy group status %[1]s'", g.Name, g.State.NameOf(m.From))}, true
+	case g.ChangesByEras(g.State): // the new replica has no state to compare before it votes
+		return Step{}, false
 	case c.Op == engine.AddLearner || !m.Vote && !g.isVoter(m.From):
 		return Step{}, false
 	case isRepair && !g.hasVoter(func(id engine.NodeID) bool { return d.States.Standing(id).Agrees }): // no state is known to be better

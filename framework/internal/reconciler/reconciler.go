@@ -125,7 +125,7 @@ func (rc *Reconciler) startReplicas(v *view.View) bool {
 	rc.startSystem(v)
 	all := true
 	for i := range v.State.Groups {
-		all = rc.startPlaced(&v.State.Groups[i]) && all
+		all = rc.startPlaced(v.State, &v.State.Groups[i]) && all
 	}
 	return all
 }
@@ -154,12 +154,12 @@ func (rc *Reconciler) startSystem(v *view.View) {
 
 // startPlaced starts a group's replica if the catalogue places one on this node. It
 // returns false if the replica's record could not be written.
-func (rc *Reconciler) startPlaced(g *catalogue.Group) bool {
+func (rc *Reconciler) startPlaced(s *catalogue.State, g *catalogue.Group) bool {
 	if !slices.Contains(g.Placed, rc.cfg.ID) || rc.cfg.Replicas.Get(g.ID) != nil {
 		return true
 	}
 	old, err := rc.cfg.Dir.ReadGroup(g.ID)
-	record := datadir.Record{Group: g.GroupInfo, Created: g.Created}
+	record := datadir.NewRecord(s, g)
 	switch {
 	case err != nil:
 		// OpenNode starts a replica even if its record cannot be read. This replica is not
@@ -167,8 +167,8 @@ func (rc *Reconciler) startPlaced(g *catalogue.Group) bool {
 		// before the removal.
 		err = rc.cfg.Dir.SetAside(g.GroupInfo, "unreadable", err)
 	case old == nil || rc.cfg.Dir.Volatile: // without a directory, an earlier replica has left no data
-		if slices.Contains(g.Founders, rc.cfg.ID) {
-			record.Founders = g.Founders
+		if slices.Contains(g.Founders, rc.cfg.ID) && (g.Switch == nil || !g.Switch.ByMajority) {
+			record.Founders, record.FirstEra = g.Founders, 0
 		}
 	case old.Group.Incarnation < g.Incarnation:
 		// The group was recovered without this node, and this data is from before that
@@ -251,8 +251,8 @@ func (rc *Reconciler) reconcileReplica(ctx context.Context, v *view.View, r *sup
 		r.RecoverWith(g.Incarnation, g.Survivors)
 		return
 	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt || record.Group.OnCrash != g.OnCrash ||
-		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.Applied()):
-		if err := r.ChangeRecord(func(now *datadir.Record) { now.Adopt(g, r.Applied()) }); err != nil {
+		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.Committed()):
+		if err := r.ChangeRecord(func(now *datadir.Record) { now.Adopt(g, r.Committed()) }); err != nil {
 			rc.cfg.Log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
 		if rc.cfg.Replicas.All().ByName[g.Name] != r { // this replica was added to the table before its group's name was known

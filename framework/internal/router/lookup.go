@@ -34,7 +34,15 @@ func (r *Router) Lookup(name string) (Target, bool) {
 
 // targetOf has no local replica while that does not run: then other replicas are asked.
 func (r *Router) targetOf(info *service.GroupInfo) Target {
-	return Target{info, r.cfg.Replicas.Live(info.ID)}
+	return Target{info, r.servingReplica(info.ID)}
+}
+
+// servingReplica returns this node's replica of a group, or nil if none runs or it has no part in its era.
+func (r *Router) servingReplica(group engine.UUID) *replica.Group {
+	if g := r.cfg.Replicas.Live(group); g != nil && !g.EraSteps().IsOutside() {
+		return g
+	}
+	return nil
 }
 
 // LookupID finds a group by id. The given name is only for the error message.
@@ -56,7 +64,7 @@ func (r *Router) LookupID(id engine.UUID, name string) (Target, error) {
 // replica of the group runs on this node, CurrentLeader returns the result of the last search
 // for the leader, and starts a new search without waiting for it.
 func (r *Router) CurrentLeader(group engine.UUID) engine.NodeID {
-	if g := r.cfg.Replicas.Live(group); g != nil {
+	if g := r.servingReplica(group); g != nil {
 		return g.EngineStatus().Leader
 	}
 	if g := r.cfg.Views.Get().ByID[group]; g != nil {

@@ -29,12 +29,7 @@ func (r *Replica) config(record datadir.Record, fsys storage.FS, dir string) (re
 	if err != nil {
 		return replica.GroupConfig{}, fmt.Errorf("machine %s: %w", info.Machine, err)
 	}
-	var bootstrap []engine.Member
-	if !record.Started && info.Era.ID == 0 {
-		for _, id := range record.Founders {
-			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
-		}
-	}
+	era := r.switcher.Era(&record, info.Era, info.EngineSettings(), driver)
 	id, shortages, mayGrow, snapshotFits := r.GroupID, r.cfg.Room.Shortages, r.mayGrow, r.snapshotFits
 	borrow := func(ctx context.Context, from engine.NodeID, q replica.LoanRequest, w io.Writer) (replica.Loan, error) {
 		return r.cfg.Others.Borrow(ctx, id, from, q, w)
@@ -45,10 +40,11 @@ func (r *Replica) config(record datadir.Record, fsys storage.FS, dir string) (re
 	return replica.GroupConfig{
 		Cluster: r.cfg.Identity.Cluster(), Durability: info.Durability, Gone: r.cfg.Gossip.Gone, Disk: r.cfg.Room.DiskStatus, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
-		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap, RestoreFirst: info.RestoreFirst, Recreated: info.Recreated,
+		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: era.Bootstrap, RestoreFirst: info.RestoreFirst, Recreated: info.Recreated,
 		CreatedLevel: info.Level, NodeLevel: r.cfg.Identity.Level(), ClusterLevel: func() int { return r.cfg.Views.Get().State.FeatureLevel() },
-		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.Info().Switch != nil }, EngineOptions: info.Options,
-		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.OriginalLimits(), FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
+		Engine: driver, Era: info.Era, EraMayEnd: era.MayEnd || info.Switch != nil, OutsideEra: era.Outside, EngineOptions: info.Options,
+		MembersFrozen: func() bool { return r.Info().Switch != nil },
+		Machine:       machine, MachineName: info.OriginalMachine(), Limits: info.OriginalLimits(), FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.cfg.Room.Temp,
 		MachineBudget: r.cfg.Room.Machines,
 		StallAfter:    r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, SharedLog: r.cfg.SharedLog, Now: r.cfg.Now,

@@ -116,6 +116,10 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 			if r.logGate.afterRestart.Load() != 0 && g.EngineStatus().Err == nil {
 				return errRestartForSnapshot
 			}
+		case <-r.stepDown:
+			if Leads(g) && g.LacksState() && !r.cfg.Dir.Volatile {
+				return errStepsDown
+			}
 		case <-r.recovery.signal:
 			if r.dueRecovery() != nil {
 				return errRecovering
@@ -133,6 +137,11 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 		}
 	}
 }
+
+// StepDown implements engineswitch.Hosted.
+func (r *Replica) StepDown() { notify.Poke(r.stepDown) }
+
+var errStepsDown = errors.New("it leads before it has the group's state, and its engine gives up leadership only in a restart")
 
 // CanReopen reports whether the engine has failed and the replica can be opened again. A
 // replica without a disk cannot be reopened: it would have lost everything.

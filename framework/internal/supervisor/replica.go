@@ -34,6 +34,7 @@ type Replica struct {
 	endLifetime context.CancelFunc
 	done        chan struct{} // closed when the method "run" has returned
 	erasChanged chan struct{} // buffers one signal that the record has other eras
+	stepDown    chan struct{} // buffers one signal of StepDown
 	recordMu    sync.Mutex    // held by ChangeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
@@ -67,7 +68,7 @@ type Replica struct {
 func (sup *Supervisor) newReplica(record datadir.Record) *Replica {
 	r := &Replica{
 		shared: sup.shared, GroupID: record.Group.ID, record: record, done: make(chan struct{}),
-		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
+		erasChanged: make(chan struct{}, 1), stepDown: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
 		recovery: recoveryRequest{signal: make(chan struct{}, 1)}, goneFound: make(chan struct{}, 1),
 	}
 	r.lifetime, r.endLifetime = context.WithCancel(context.Background())
@@ -165,7 +166,13 @@ func (r *Replica) tryOpen(ctx context.Context) (*replica.Group, error) {
 		return nil, err
 	}
 	if !record.Started && dir != "" {
-		if err := r.ChangeRecord(func(now *datadir.Record) { now.Started = true; now.NoteRan(record.Group.Era.ID) }); err != nil {
+		err := r.ChangeRecord(func(now *datadir.Record) {
+			now.Started = true
+			if !c.OutsideEra {
+				now.NoteRan(record.Group.Era.ID)
+			}
+		})
+		if err != nil {
 			r.closeFully(g)
 			return nil, err
 		}

@@ -139,10 +139,11 @@ func (r *Replica) SetStuckFollowers(stuck map[engine.NodeID]string) {
 	r.stuck = stuck
 }
 
-// Applied returns the position that the replica's machine has reached, or 0 if the replica does not run.
-func (r *Replica) Applied() engine.Position {
+// Committed returns the position up to which the replica has the committed log, or 0 if it does not run.
+func (r *Replica) Committed() engine.Position {
 	if g := r.Live(); g != nil {
-		return g.Status().Applied
+		s := g.EngineStatus()
+		return min(s.Commit, s.Last)
 	}
 	return 0
 }

@@ -86,6 +86,8 @@ func (s *State) applyMove(g *Group, c Command) error {
 		return s.beginMove(g, *c.Move, c.Nodes)
 	case g.Move == nil || g.Move.ID != c.Move.ID:
 		return nil
+	case g.Switch != nil && g.Switch.ChangesMembers() && c.Stage != Back: // both eras need their replicas until it ends
+		return g.checkNoSwitch()
 	}
 	return s.reach(g, c.Stage, c.Move.Vote)
 }
@@ -103,6 +105,8 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 		return g.checkNoSwitch()
 	case g.HasFixedMembers(s):
 		return g.CheckMembersCanChange(s)
+	case g.ChangesByEras(s) && m.To != "" && !m.Vote:
+		return g.CheckHasLearners(s)
 	case g.Survivors != nil:
 		return engine.ErrChangeInProgress.Because("group %q is being taken over", g.Name)
 	case m.From == "" && m.To == "":
@@ -144,6 +148,10 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 			s.unplace(g, m.To)
 		}
 	case Finished:
+		if g.ChangesByEras(s) && !m.Planned && (m.From == "" || m.To == "" && m.Ties) {
+			g.finishOperatorsChange(s, &m)
+			break
+		}
 		before := len(g.Voters())
 		if g.Move = nil; votes {
 			g.Learners = without(without(g.Learners, m.To), m.Second)
@@ -164,6 +172,17 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 		return engine.ErrInvalid.Because("unknown stage %q of a move", stage)
 	}
 	return nil
+}
+
+// finishOperatorsChange ends a move that stands for 'group promote' or 'group remove', as OpVote or OpUnplace would.
+func (g *Group) finishOperatorsChange(s *State, m *Move) {
+	g.Move = nil
+	if m.From != "" {
+		s.tie(g)
+		s.unplace(g, m.From)
+	} else if g.setVote(m.To, true) {
+		s.tie(g)
+	}
 }
 
 func (s *State) refill(g *Group) {

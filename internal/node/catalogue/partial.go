@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // This file says what a group cannot do because its engine is partial. The catalogue refuses to record any of it, and
@@ -49,9 +50,22 @@ func RestrictionsOf(s *State, engineName string) (all Restrictions) {
 	return all
 }
 
-// HasFixedMembers reports whether the group's engine cannot change its members. During a switch, the next engine counts:
-// no change begins before that has taken over.
-func (g *Group) HasFixedMembers(s *State) bool { return RestrictionsOf(s, g.nextEngine()).FixedMembers }
+// HasOnlyVoters reports whether the group's engine has fixed members, and so no learners. During a switch, the next engine
+// counts: no change begins before that has taken over.
+func (g *Group) HasOnlyVoters(s *State) bool { return RestrictionsOf(s, g.nextEngine()).FixedMembers }
+
+// ChangesByEras reports whether the group changes its members by a new era, because its engine cannot change them.
+func (g *Group) ChangesByEras(s *State) bool {
+	return s.FeatureLevel() >= level.MembersByEras && !g.System && g.HasOnlyVoters(s)
+}
+
+// HasFixedMembers reports whether the group cannot change its members in any way.
+func (g *Group) HasFixedMembers(s *State) bool { return g.HasOnlyVoters(s) && !g.ChangesByEras(s) }
+
+// SwitchesByMajority reports whether a switch away from the group's engine goes on without a minority.
+func (g *Group) SwitchesByMajority(s *State) bool {
+	return s.FeatureLevel() >= level.MembersByEras && RestrictionsOf(s, g.Engine).FixedMembers
+}
 
 func (g *Group) nextEngine() string {
 	if g.Switch != nil {
@@ -60,7 +74,7 @@ func (g *Group) nextEngine() string {
 	return g.Engine
 }
 
-// CheckMembersCanChange returns ErrUnsupported if the group has fixed members.
+// CheckMembersCanChange returns ErrUnsupported if the group has fixed members. The text is a result in old logs, and must stay.
 func (g *Group) CheckMembersCanChange(s *State) error {
 	if !g.HasFixedMembers(s) {
 		return nil
@@ -71,6 +85,15 @@ func (g *Group) CheckMembersCanChange(s *State) error {
 		way = "to run it on other nodes, restore a backup of the cluster into a new one (see 'diarchy backup --help')"
 	}
 	return engine.ErrUnsupported.Because("engine %q cannot change the members of group %q: %s", g.nextEngine(), g.Name, way)
+}
+
+// CheckHasLearners returns ErrUnsupported if the group has only voters.
+func (g *Group) CheckHasLearners(s *State) error {
+	if !g.HasOnlyVoters(s) {
+		return nil
+	}
+	return engine.ErrUnsupported.Because("engine %q of group %q has no learners: 'diarchy group promote %[2]s NODE' adds a node as a voter, "+
+		"and 'diarchy group remove %[2]s NODE' removes one", g.nextEngine(), g.Name)
 }
 
 // checkNoFixedMembers returns the refusal of the first group that has fixed members.
@@ -88,11 +111,17 @@ func CheckStandbyIsPossible(s *State) error {
 	if err := checkNoFixedMembers(s, s.AllGroups()); err != nil {
 		return engine.ErrUnsupported.Because("nothing was changed, because a standby needs a learner of every group, and %s", err)
 	}
+	for _, g := range s.AllGroups() {
+		if g.HasOnlyVoters(s) {
+			return engine.ErrUnsupported.Because("nothing was changed, because a standby needs a learner of every group, and engine %q of group %q has no learners: "+
+				"see 'diarchy group engine --help'", g.nextEngine(), g.Name)
+		}
+	}
 	return nil
 }
 
-// CheckSettled returns ErrUnsupported if an engine has fixed members, and a group on it would need a change of members. The
-// group is nil if it is new.
+// CheckSettled returns ErrUnsupported if an engine has fixed members, and a group on it would need a learner, or a change of
+// members that it cannot make. The group is nil if it is new.
 func CheckSettled(s *State, engineName string, g *Group) error {
 	if !RestrictionsOf(s, engineName).FixedMembers {
 		return nil
@@ -107,6 +136,8 @@ func CheckSettled(s *State, engineName string, g *Group) error {
 		return nil
 	case len(g.Learners) > 0:
 		return refuse("the replica on %s is a learner: promote or remove it first", s.NameOf(g.Learners[0]))
+	case s.FeatureLevel() >= level.MembersByEras:
+		return nil
 	}
 	for _, id := range g.Placed {
 		if n := s.Node(id); n != nil && !n.IsFree() {

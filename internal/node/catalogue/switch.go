@@ -11,8 +11,8 @@ import (
 // The stages of a switch. Each names the switch in Command.Eras. The catalogue's part is to decide
 // between going on and calling off, which the group's log cannot do: a snapshot would hide the decision.
 const (
-	Prepared Stage = "prepared" // Nodes: the group's Placed when its members were read
-	// Decided: every member has started the new era. Each leader sends it, and seals only after its success.
+	Prepared Stage = "prepared" // Nodes: the group's Placed when its members were read; Move, if it is a step of one
+	// Decided: the members have started the new era. Each leader sends it, and seals only after its success.
 	Decided Stage = "decided"
 	// CalledOff has the reason. For a decided switch it also needs Unsealed, and the ErasAt that the sender had
 	// read before it committed that position: a leader that has decided since then may seal.
@@ -30,16 +30,19 @@ func (s *State) applySwitch(g *Group, c Command) error {
 		return engine.ErrInvalid.Because("%s names no switch", c.Op)
 	case c.Stage == Reached:
 		if c.Incarnation >= g.Incarnation && c.Eras.Supersedes(&g.Eras) { // not from members that a recovery has left behind
-			g.takeEras(c)
+			g.reachEras(c)
 		}
 		return nil
+	case c.Stage == Prepared && c.Move != nil:
+		return g.prepareChange(s, *c.Eras.Switch, c.Move.ID)
 	case c.Stage == Prepared:
 		return s.prepareSwitch(g, *c.Eras.Switch, c.Nodes)
 	}
 	to, revocable := c.Eras.Switch.To, s.FeatureLevel() >= level.SwitchesEnd
 	switch under := g.Switch != nil && g.Switch.To.ID == to.ID; {
 	case revocable && c.Stage == CalledOff && under && g.Switch.Decided && c.Eras.ErasAt == g.ErasAt && c.Eras.Unsealed > g.Unsealed:
-		g.Switch, g.CalledOff, g.Unsealed = nil, c.Eras.CalledOff, c.Eras.Unsealed
+		g.callOff(c.Eras.CalledOff)
+		g.Unsealed = c.Eras.Unsealed
 	case c.Stage == CalledOff && (under && g.Switch.Decided || g.Era.ID == to.ID):
 		return engine.ErrConflict.Because("the switch of group %q is decided, and cannot be called off: switch back when it is finished", g.Name)
 	case revocable && c.Stage == Decided && !under:
@@ -47,9 +50,12 @@ func (s *State) applySwitch(g *Group, c Command) error {
 	case !under || g.Switch.Decided && !revocable:
 		return nil
 	case c.Stage == CalledOff:
-		g.Switch, g.CalledOff = nil, c.Eras.CalledOff
+		g.callOff(c.Eras.CalledOff)
 	case c.Stage == Decided:
 		decided := *g.Switch
+		if decided.ByMajority && !decided.Decided { // a later leader may only have missed an answer
+			decided.Late = c.Eras.Switch.Late
+		}
 		decided.Decided, g.Switch = true, &decided
 	default:
 		return engine.ErrInvalid.Because("unknown stage %q of a switch", c.Stage)
@@ -61,6 +67,8 @@ func (s *State) applySwitch(g *Group, c Command) error {
 func (s *State) prepareSwitch(g *Group, w service.Switch, placed []engine.NodeID) error {
 	w.Purge = w.Purge && s.FeatureLevel() >= level.Purges
 	switch isSame := g.EngineSettings().Equal(w.Settings); {
+	case g.Switch != nil && g.Switch.ChangesMembers():
+		return engine.ErrChangeInProgress.Because("the members of group %q are being changed", g.Name)
 	case g.Switch != nil && g.Switch.Settings.Equal(w.Settings), g.Switch == nil && isSame && !w.Purge:
 		return nil
 	case w.Purge && !isSame:
@@ -78,10 +86,53 @@ func (s *State) prepareSwitch(g *Group, w service.Switch, placed []engine.NodeID
 	if err := CheckSettled(s, spec.Engine, g); err != nil {
 		return err
 	}
-	g.ErasAt = max(s.Number, g.ErasAt+1)
-	w.To, w.Decided = service.Era{Number: w.To.Number, ID: g.ErasAt, Level: s.FeatureLevel(), Terms: w.To.Terms}, false
-	g.Switch, g.CalledOff = &w, ""
+	w.Joins, w.Leaves = "", ""
+	g.beginSwitch(s, w)
 	return nil
+}
+
+// prepareChange begins an era with other members, as a step of the group's move.
+func (g *Group) prepareChange(s *State, w service.Switch, move engine.UUID) error {
+	switch m := g.Move; {
+	case !g.ChangesByEras(s) || !w.ChangesMembers() || len(w.Members) == 0:
+		return engine.ErrInvalid.Because("group %q does not change its members by such an era", g.Name)
+	case m == nil || m.ID != move || w.To.Number != g.Era.Number+1:
+		return engine.ErrChangeInProgress.Because("another change of group %q came first", g.Name)
+	case g.Switch != nil:
+		return nil
+	case m.Back && (w.Joins != "" || w.Leaves != m.To), w.Joins != "" && !slices.Contains(g.Placed, w.Joins):
+		return engine.ErrChangeInProgress.Because("the change of group %q has been given up", g.Name)
+	}
+	w.Settings, w.Purge = g.EngineSettings(), false
+	g.beginSwitch(s, w)
+	return nil
+}
+
+func (g *Group) beginSwitch(s *State, w service.Switch) {
+	g.ErasAt = max(s.Number, g.ErasAt+1)
+	w.To = service.Era{Number: w.To.Number, ID: g.ErasAt, Level: s.FeatureLevel(), Terms: w.To.Terms}
+	w.Decided, w.Late = false, nil
+	w.ByMajority = g.SwitchesByMajority(s) && !w.Purge // a purge must reach every member's files
+	g.Switch, g.CalledOff = &w, ""
+}
+
+// callOff ends a switch that has no seal. A move would begin it again and again, so that is given up too.
+func (g *Group) callOff(why string) {
+	if g.Move != nil && g.Switch.ChangesMembers() {
+		back := *g.Move
+		back.Back, g.Move = true, &back
+	}
+	g.Switch, g.CalledOff = nil, why
+}
+
+// reachEras is takeEras for the stage Reached. The leader that finishes a switch may not have seen its decision here, so
+// it does not name the late members.
+func (g *Group) reachEras(c Command) {
+	w := g.Switch
+	g.takeEras(c)
+	if w != nil && w.To.ID == g.Era.ID && len(w.Late) > 0 {
+		g.Founding = &service.Founding{Members: w.Members, Late: w.Late}
+	}
 }
 
 func (g *Group) takeEras(c Command) {
@@ -91,7 +142,7 @@ func (g *Group) takeEras(c Command) {
 	}
 }
 
-// checkNoSwitch refuses a change of a group's replicas. Both eras of a switch have the same members.
+// checkNoSwitch refuses a change of a group's replicas. The members of both eras are set when a switch begins.
 func (g *Group) checkNoSwitch() error {
 	if g.Switch != nil {
 		return engine.ErrChangeInProgress.Because("group %q is switching its engine: wait for that, see 'diarchy group status %s'", g.Name, g.Name)

@@ -16,8 +16,11 @@ import (
 // An Era is how to start the engine of one era.
 type Era struct {
 	service.Era
-	// MayEnd must be set if this replica has ever prepared a next era that was not called off.
+	// MayEnd must be set if the era can be sealed before this replica prepares the next: if it has ever prepared one that
+	// was not called off, or if a switch need not wait for it.
 	MayEnd bool
+	// Outside says that the replica has no part in the era. Start is then not called: see outside.go.
+	Outside bool
 	// InMemory says that the engine has the durability "memory".
 	InMemory bool
 	// Start starts the engine. The registerer is nil if the log has none.
@@ -83,7 +86,6 @@ func Open(ctx context.Context, h engine.Host, metrics prometheus.Registerer, fir
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	e := l.newEra(first)
 	e.base.Store(uint64(first.Base))
-	e.mayEnd.Store(first.MayEnd)
 	e.live = true
 	e.metrics.show()
 	l.row.Store(&row{now: e})
@@ -95,7 +97,12 @@ func Open(ctx context.Context, h engine.Host, metrics prometheus.Registerer, fir
 }
 
 func (l *Log) newEra(of Era) *era {
-	return &era{Era: of, log: l, metrics: &eraMetrics{under: l.metrics}, failed: make(chan error, 1)}
+	e := &era{Era: of, log: l, metrics: &eraMetrics{under: l.metrics}, failed: make(chan error, 1)}
+	e.mayEnd.Store(of.MayEnd)
+	if of.Outside {
+		e.Start = startOutsider
+	}
+	return e
 }
 
 // global returns the group's position for one of the engine's.
@@ -282,7 +289,7 @@ func (l *Log) openSnapshot(open func(engine.Engine) (engine.Position, io.ReadClo
 		at, payload, err = open(e.engine)
 	}
 	switch {
-	case errors.Is(err, engine.ErrNoSnapshot) && e.Number > 0:
+	case errors.Is(err, engine.ErrNoSnapshot) && (e.Number > 0 || e.Outside):
 		return 0, nil, ErrNoState
 	case err != nil:
 		return 0, nil, err
@@ -290,7 +297,7 @@ func (l *Log) openSnapshot(open func(engine.Engine) (engine.Position, io.ReadClo
 	return e.global(at), payload, nil
 }
 
-// Change implements engine.Engine. It is refused during a switch, because the eras have the same members.
+// Change implements engine.Engine. It is refused during a switch, because the members of the next era are set.
 func (l *Log) Change(ctx context.Context, change engine.Change, basedOn uint64) error {
 	r := l.row.Load()
 	base := r.now.base.Load()
@@ -325,8 +332,12 @@ func (l *Log) Transfer(ctx context.Context, to engine.NodeID) error {
 func (l *Log) Status() engine.Status {
 	r := l.row.Load()
 	s := r.now.engine.Status()
-	if r.next != nil { // positions behind a seal are the next era's, and only an announcement shows that there is none
-		s.Commit = min(s.Commit, max(engine.Position(r.now.reported.Load()), r.next.commitBefore))
+	// Positions behind a seal are the next era's, and only an announcement shows that there is none.
+	switch reported := engine.Position(r.now.reported.Load()); {
+	case r.now.MayEnd:
+		s.Commit = min(s.Commit, reported)
+	case r.next != nil:
+		s.Commit = min(s.Commit, max(reported, r.next.commitBefore))
 	}
 	if r.now.isPlain() {
 		return s
@@ -355,6 +366,9 @@ func (l *Log) Status() engine.Status {
 }
 
 func isCompacted(s engine.Status) bool { return s.Snapshot != 0 && s.First > 1 }
+
+// IsOutside is that field of the present era.
+func (l *Log) IsOutside() bool { return l.row.Load().now.Outside }
 
 // InMemory is that field of the present era.
 func (l *Log) InMemory() bool { return l.row.Load().now.InMemory }

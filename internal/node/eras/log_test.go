@@ -328,3 +328,41 @@ func BenchmarkBatch(b *testing.B) {
 		})
 	}
 }
+
+// A member that has missed a switch by a majority has no next era, and may still have the seal.
+func TestCommitStopsAtASealThatWasNotPrepared(t *testing.T) {
+	withRig(t, Era{MayEnd: true}, func(r *rig) {
+		r.old.announce("a")
+		r.old.set(func() { r.old.status.Commit = 3 })
+		r.equal(r.Status().Commit, 1)
+	})
+}
+
+func TestJoinerWaitsForAStateAndEntersAtTheBase(t *testing.T) {
+	withRig(t, Era{Outside: true}, func(r *rig) {
+		_, _, err := r.OpenSnapshot()
+		r.is(err, ErrNoState)
+		r.Propose([]engine.Proposal{{Ref: 1}})
+		r.expect("ref 1 no")
+		r.prepare(7).announce("B c")
+		r.expect()
+		r.must(r.finish(7, 3))
+		r.expect("install 3", "c@5 through 5")
+		_, _, err = r.OpenSnapshot()
+		r.is(err, ErrNoState)
+	})
+}
+
+func TestLeaverSealsAndKeepsTheOldEngine(t *testing.T) {
+	withRig(t, Era{}, func(r *rig) {
+		r.must(r.Prepare(r.t.Context(), Era{Era: service.Era{Number: 1, ID: 7}, Outside: true}))
+		sealed := async(func() error { return r.Seal(r.t.Context()) })
+		r.Propose([]engine.Proposal{{Ref: 1}})
+		r.old.announce("a S7")
+		r.must(sealed())
+		r.expect("a@1 through 2", "ref 1 no")
+		if s := r.State(); !s.Outside || !s.HasBefore || r.old.closed {
+			t.Errorf("the state is %+v, and the old engine is closed: %t", s, r.old.closed)
+		}
+	})
+}

@@ -15,6 +15,8 @@ type State struct {
 	Now service.Era
 	// Anchored: the replica has a snapshot in that era. HasBefore: it still has the era before.
 	Anchored, HasBefore bool
+	// Outside and NextOutside: the replica has no part in that era, or in the next.
+	Outside, NextOutside bool
 	// Next is the ID of the prepared era, or 0. NextStatus is the status of its engine.
 	Next       uint64
 	NextStatus engine.Status
@@ -24,8 +26,9 @@ type State struct {
 func (l *Log) State() State {
 	r := l.row.Load()
 	s := State{Now: r.now.Era.Era, Anchored: r.now.Number > 0 && r.now.engine.Status().Snapshot != 0, HasBefore: r.before != nil}
-	if s.Now.Base = r.now.global(0); r.next != nil {
-		s.Next, s.NextStatus = r.next.ID, r.next.engine.Status()
+	s.Now.Base, s.Outside = r.now.global(0), r.now.Outside
+	if r.next != nil {
+		s.Next, s.NextStatus, s.NextOutside = r.next.ID, r.next.engine.Status(), r.next.Outside
 	}
 	return s
 }
@@ -78,11 +81,11 @@ func (l *Log) Warm(ctx context.Context) (begun bool) {
 		return false
 	}
 	next, leader := r.next.engine.Status(), r.now.engine.Status().Leader
-	switch {
+	switch _, leaderStays := next.Membership.Find(leader); {
 	case next.Role != engine.RoleLeader:
 	case !r.next.hasBegun():
 		r.next.proposeOwn([]byte(beginData))
-	case leader != "" && leader != next.Leader && !r.next.engine.Features().NoTransfer:
+	case leaderStays && leader != next.Leader && !r.next.engine.Features().NoTransfer:
 		_ = r.next.engine.Transfer(ctx, leader) // the next call tries again
 	}
 	return next.Leader != "" && r.next.hasBegun()
@@ -142,7 +145,7 @@ func (l *Log) Seal(ctx context.Context) error {
 }
 
 // Finish leaves the replica with only the given era, which must be its present or its next one. After an
-// error it must be called again.
+// error it must be called again. A replica that is outside its present era may call it as soon as it knows the next one's base.
 func (l *Log) Finish(ctx context.Context, in service.Era) error {
 	return l.takeStep(ctx, func(ctx context.Context) error {
 		l.mu.Lock()

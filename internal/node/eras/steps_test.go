@@ -78,6 +78,8 @@ func TestWarm(t *testing.T) {
 		r.equal(r.Warm(r.t.Context()), false)
 		r.equal(refs(next), []uint64{ownRef})
 		next.announce("B")
+		r.equal(r.Warm(r.t.Context()), true) // n1 leaves
+		next.status.Membership.Members = []engine.Member{{ID: "n1"}, {ID: "n2"}}
 		r.equal(r.Warm(r.t.Context()), true)
 		r.Yield(r.t.Context())
 		r.equal(next.calls, []string{"transfer n1", "transfer "})

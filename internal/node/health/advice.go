@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/operation"
 )
 
@@ -40,7 +41,8 @@ func (e *examination) mentionRestore(p *service.Problem) {
 	if e.System {
 		mention(p, "restore a backup into a new cluster: see '%s'", "diarchy backup --help")
 	} else {
-		mention(p, "stop its writers, run '%s', and restore that into a new group", e.command("snapshot save", "FILE"))
+		mention(p, "stop its writers, run '%s', restore that into a new group, and destroy this one", e.command("snapshot save", "FILE"))
+		p.Text += fmt.Sprintf(": it keeps the cluster below feature level %d, from which replicas of such groups can be replaced", level.MembersByEras)
 	}
 }
 

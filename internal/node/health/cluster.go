@@ -119,7 +119,7 @@ func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
 	runs := gs.SettingsAt(gs.Term)
 	out := service.GroupSummary{
 		ID: gs.ID, Name: gs.Name, Engine: runs.Engine, Machine: gs.Machine, Durability: runs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
-		Usage: UsageOf(gs), Switching: gs.Switch != nil, FixedMembers: catalogue.RestrictionsOf(s, runs.Engine).FixedMembers,
+		Usage: UsageOf(gs), Switching: gs.Switch != nil, FixedMembers: (&catalogue.Group{GroupInfo: gs.GroupInfo}).HasFixedMembers(s),
 	}
 	for i := range gs.Replicas {
 		r := &gs.Replicas[i]

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
@@ -14,7 +15,7 @@ func TestAdviceForAPartialEngineCanBeFollowed(t *testing.T) {
 		edit    edit
 		says    string
 	}{
-		{"Lfx", nil, "stop its writers, run 'diarchy group snapshot save g FILE', and restore that into a new group"},
+		{"Lfx", nil, "stop its writers, run 'diarchy group snapshot save g FILE', restore that into a new group, and destroy this one"},
 		{"Lf-", takenOver("disk"), "run 'diarchy group snapshot save g FILE'"},
 		{"Lfx", func(s *catalogue.State, _ Reports) { s.Groups[0].System = true }, "restore a backup into a new cluster"},
 		{"Lfx", ofC(func(s *service.ReplicaStatus) { s.Err = NoEngine }), "start the node with a binary that has the engine"},
@@ -23,7 +24,7 @@ func TestAdviceForAPartialEngineCanBeFollowed(t *testing.T) {
 		{"Hff", nil, "restart node n1 to force an election"},
 	} {
 		s, rs := state(len(x.picture)), reports(x.picture)
-		s.Groups[0].Engine = "paxos"
+		s.Groups[0].Engine, s.Level = "paxos", level.MembersByEras-1
 		s.Nodes[0].Compiled = &catalogue.Compiled{
 			Engines: []string{"paxos"}, Partial: map[string]catalogue.Restrictions{"paxos": {FixedMembers: true, NoTransfer: true}},
 		}

@@ -167,6 +167,10 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 		e.addFilesGone(r)
 		return
 	}
+	if r.Era.Outside && r.Err == "" {
+		e.addOutside(r)
+		return
+	}
 	switch c := r.Condition; c {
 	case service.Stopped:
 		e.addRemedy(e.add(service.Warning, nameOf(c), r.Name, "replica %s has stopped: %s", r.Name, r.Err), r)
@@ -203,6 +207,14 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	}
 }
 
+// addOutside is for a replica that has no part in its era. If it is no member, or a change is under way, other problems explain that.
+func (e *examination) addOutside(r *service.ReplicaStatus) {
+	if isVoter(r) && e.group.Move == nil && e.Switch == nil {
+		p := e.add(service.Warning, nameOf(service.Impaired), r.Name, "replica %s takes no part: it has none of the data with which its node has voted", r.Name)
+		advise(p, "; '%s' gives it a new copy from the others", e.command("replace", r.Name, r.Name))
+	}
+}
+
 // isJoining reports whether a learner's only trouble is that its log has yet to reach the entry that has added it.
 // The warning of a stuck replica begins differently.
 func isJoining(r *service.ReplicaStatus) bool {
@@ -214,6 +226,9 @@ func isJoining(r *service.ReplicaStatus) bool {
 func describe(r *service.ReplicaStatus) string {
 	if isJoining(r) {
 		return "is catching up: it is receiving the group's data"
+	}
+	if r.Era.Outside && answers(r) {
+		return "waits for an era in which it is a member"
 	}
 	switch r.Condition {
 	case service.Unreachable:
@@ -345,7 +360,9 @@ func (e *examination) checkVoters() {
 	case learner >= 0:
 		advise(p, "; '%s' gives it one more", e.command("promote", name(e.Membership.Members[learner].ID)))
 	default:
-		if spare := e.spare(""); spare != "" {
+		if spare := e.spare(""); spare != "" && e.group.ChangesByEras(e.state) {
+			advise(p, "; run '%s'", e.command("promote", name(spare)))
+		} else if spare != "" {
 			advise(p, "; run '%s', and then promote the learner", e.command("add-learner", name(spare)))
 		} else if spare := e.state.Spare(e.group, "", e.away); spare != "" {
 			mention(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is permanently gone", "diarchy node drain "+name(spare))
@@ -360,7 +377,7 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 		text = "the replica on " + to + " is being replaced by a new one"
 	case m.Second != "":
 		text = "the learners on " + to + " and " + s.NameOf(m.Second) + " are being promoted"
-	case m.Promotes():
+	case m.Promotes() && !m.Added:
 		text = "the learner on " + to + " is being promoted"
 	case m.Demotes():
 		text = "a vote is moving from " + from + " to " + to

@@ -57,8 +57,9 @@ func (e *examination) checkSites() {
 	if h == nil || !HasLeader(e.GroupStatus) {
 		return
 	}
-	if h.Replicas < h.Wanted && e.hasFixedMembers() { // its engine has declared that since the standby was set
-		e.mentionSwitch(e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby"))
+	if h.Replicas < h.Wanted && e.group.HasOnlyVoters(e.state) { // its engine has declared that since the standby was set
+		p := e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, and its engine has none")
+		mention(p, ": see '%s'", "diarchy group engine --help")
 		return
 	}
 	const rebalance = "diarchy rebalance --dry-run"

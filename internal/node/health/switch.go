@@ -32,8 +32,12 @@ func (e *examination) checkSwitch(took time.Duration) {
 	if len(causes) == 0 {
 		severity, causes = service.Warning, []string{"it waits for the group's leader, or for the group system"}
 	}
+	to := e.Switch.Settings.String()
+	if e.Switch.ChangesMembers() {
+		to = "an era with other members"
+	}
 	p := e.add(severity, "switch-slow", "", "the switch to %s has taken %s, and the group's members cannot change meanwhile: %s",
-		e.Switch.Settings, took.Round(time.Second), strings.Join(causes, "; "))
+		to, took.Round(time.Second), strings.Join(causes, "; "))
 	if !e.Switch.Decided {
 		advise(p, "; '%s' cancels it", e.command("engine", "--cancel"))
 	}

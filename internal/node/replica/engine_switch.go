@@ -26,6 +26,8 @@ type EraConfig struct {
 	Options    map[string]string
 	// Bootstrap is nil unless this replica founds the era now.
 	Bootstrap []engine.Member
+	// MayEnd and Outside are those of eras.Era.
+	MayEnd, Outside bool
 }
 
 // EraDir returns the directory of an era's engine, which is inside the replica's directory.
@@ -52,6 +54,18 @@ func EraIdentity(g engine.GroupIdentity, era uint64) engine.GroupIdentity {
 	return g
 }
 
+// EraSteps are the methods of eras.Log that concern no other part of the replica.
+type EraSteps interface {
+	IsOutside() bool
+	Cancel(context.Context) error
+	Warm(context.Context) bool
+	Yield(context.Context)
+	Finish(context.Context, service.Era) error
+}
+
+// EraSteps returns those of this replica.
+func (g *Group) EraSteps() EraSteps { return g.consensus.log }
+
 // Eras is how far this replica has come.
 func (g *Group) Eras() eras.State { return g.consensus.log.State() }
 
@@ -59,15 +73,6 @@ func (g *Group) Eras() eras.State { return g.consensus.log.State() }
 func (g *Group) PrepareEra(ctx context.Context, next EraConfig) error {
 	return g.consensus.log.Prepare(ctx, g.consensus.era(next))
 }
-
-// CancelEra closes the engine of the next era.
-func (g *Group) CancelEra(ctx context.Context) error { return g.consensus.log.Cancel(ctx) }
-
-// WarmEra is eras.Log.Warm.
-func (g *Group) WarmEra(ctx context.Context) bool { return g.consensus.log.Warm(ctx) }
-
-// YieldEra is eras.Log.Yield.
-func (g *Group) YieldEra(ctx context.Context) { g.consensus.log.Yield(ctx) }
 
 // ConfirmLead returns nil if a quorum confirms that this replica still leads the given term.
 func (g *Group) ConfirmLead(ctx context.Context, term engine.Term) error {
@@ -95,11 +100,6 @@ func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Pos
 func (g *Group) SealEra(ctx context.Context) error {
 	defer g.consensus.leave(ctx)()
 	return g.leaders.handOver(g.consensus.status().Term, "the group has switched its engine", func() error { return g.consensus.log.Seal(ctx) })
-}
-
-// FinishEra closes the engines of all other eras.
-func (g *Group) FinishEra(ctx context.Context, in service.Era) error {
-	return g.consensus.log.Finish(ctx, in)
 }
 
 // CheckSnapshots returns ErrUnsupported if the machine has no snapshots, and ErrConflict while they fail.

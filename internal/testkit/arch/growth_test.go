@@ -22,7 +22,7 @@ var larger = map[string]int{
 	"framework.Node":                        121,
 	"internal/node/catalogue.State":         102,
 	"framework/internal/datadir.Dir":        68,
-	"internal/node/replica.Group":           138,
+	"internal/node/replica.Group":           137,
 	"internal/node/replica.applier":         131,
 	"internal/node/replica.shared":          65,
 	"raftengine.replica":                    83,

@@ -12,5 +12,5 @@
 //
 // Read load_test.go first (what clients do and what is checked), then agents_test.go
 // (the nodes), then the scenarios: kill_test.go, stop_test.go, machine_test.go,
-// netns_linux_test.go, damage_test.go, failover_test.go, secrets_test.go, switch_test.go.
+// netns_linux_test.go, damage_test.go, failover_test.go, secrets_test.go, switch_test.go, members_test.go.
 package chaos

@@ -19,13 +19,16 @@ const Flags = "-ldflags=-s -w"
 // so the tests of several packages link only once. The option -exec copies the program instead of
 // starting it. The program is built without debugging information, which makes it smaller: when a
 // test runs it as a plugin, nodes copy and hash the whole file.
-func Diarchy(file string) error {
+func Diarchy(file string) error { return Build(file, "cmd/diarchy") }
+
+// Build is Diarchy for the program in any directory of the module.
+func Build(file, dir string) error {
 	if err := NoteSources(); err != nil {
-		return fmt.Errorf("build diarchy: %w", err)
+		return fmt.Errorf("build %s: %w", dir, err)
 	}
-	link := exec.Command("go", "run", Flags, "-exec", "cp", "github.com/diarchy/diarchy/cmd/diarchy", file)
+	link := exec.Command("go", "run", Flags, "-exec", "cp", "github.com/diarchy/diarchy/"+dir, file)
 	if out, err := link.CombinedOutput(); err != nil {
-		return fmt.Errorf("build diarchy: %w\n%s", err, out)
+		return fmt.Errorf("build %s: %w\n%s", dir, err, out)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ var unshown = map[string]int{
 	"framework/enginetest":         4,
 	"framework/nodetest":           0,
 	"framework/programs":           26,
-	"framework/service":            244,
+	"framework/service":            245,
 	"fsm":                          44,
 	"fsm/fsmtest":                  8,
 	"fsm/kv":                       60,
