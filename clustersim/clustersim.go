@@ -64,7 +64,7 @@ func simulator(engines []Engine, planted ...world.Kind) hunt.Simulator {
 	drivers, drawn := split(engines)
 	counters := run.Counters()
 	if slices.ContainsFunc(drawn, func(e plan.Engine) bool { return e.Partial }) {
-		planted, counters = append(partial.Kinds(), planted...), append(counters, partial.Refusal)
+		planted, counters = append(partial.Kinds(), planted...), slices.Concat(counters, []string{partial.Refusal}, world.PartialCounters())
 	}
 	kinds := slices.DeleteFunc(run.Kinds(planted...), func(k plan.Kind) bool {
 		return slices.ContainsFunc(engines, func(e Engine) bool { return excludes(e, k.Name) })

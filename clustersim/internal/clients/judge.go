@@ -267,6 +267,7 @@ func (j *judge) failed(c *call, sent client.Token, err error) {
 		j.w.Count(countError + code)
 	}
 	switch {
+	case code == pb.CodeMachineHalted && j.l.HasGarbledSeveral(c.group): // a call from among the faults can last until the dispute
 	case slices.Contains(impossible, code), code == pb.CodeNoRoom && !j.w.WasShort() && !j.l.Expected(c.group, ledger.LimitBacklog):
 		j.fail(c, checkError, "got %s without a reason: %v", code, err)
 	case errors.Is(err, client.ErrNoSuchGroup) && j.surelyExists(c):

@@ -157,6 +157,12 @@ func changeMembersOf(ctx context.Context, o *Operator, r *rand.Rand, s *pb.Group
 	case "voter":
 		ways = [][]pb.ChangeOp{{demote}, {demote, promote}, {remove}, {remove, add, promote}}
 	}
+	if o.w.Drivers[s.GetInfo().GetSpec().GetEngine()].Features.HasFixedMembers() { // it has no learners
+		ways = [][]pb.ChangeOp{{promote}, {promote, remove}}
+		if replicaOn(s, node) != nil {
+			ways = [][]pb.ChangeOp{{remove}, {remove, promote}}
+		}
+	}
 	for _, op := range plan.OneOf(r, ways...) {
 		if (op == demote || op == remove) && !o.w.Spend(world.FewerVoters) || o.finish(ctx, r, o.change(nameOf(s), op, node)) != nil {
 			return

@@ -177,7 +177,8 @@ func (m *mending) hasSwitched(s *pb.GroupStatusResponse) error {
 	if !m.w.Counted(switchSeen) {
 		m.w.Count(switchSeen)
 	}
-	if m.asked[[2]string{nameOf(s), g.GetSpec().GetEngine()}] == 0 && m.asked[[2]string{nameOf(s), PurgeKind}] == 0 {
+	changesByEras := m.w.Drivers[g.GetSpec().GetEngine()].Features.HasFixedMembers()
+	if !changesByEras && m.asked[[2]string{nameOf(s), g.GetSpec().GetEngine()}] == 0 && m.asked[[2]string{nameOf(s), PurgeKind}] == 0 {
 		m.w.Fail(SwitchAsked, "%s runs on %s in era %d, and no such switch was accepted", nameOf(s), g.GetSpec().GetEngine(), g.GetEra())
 	}
 	return nil

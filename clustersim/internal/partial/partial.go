@@ -1,11 +1,12 @@
 // Package partial fits the simulator to an engine that declares in engine.Features what it cannot do. It leaves out the steps
-// that need that, and checks that the cluster refuses it and records nothing.
+// that need that, and checks that the cluster refuses it.
 package partial
 
 import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -19,8 +20,8 @@ import (
 // The names of the checks.
 const (
 	OnlyVoters = "a group with fixed members has only voters"
+	FoundsOnce = "a member founds an era only once"
 	Refused    = "a command that needs what the engine lacks is refused"
-	NoMove     = "a group with fixed members has no move"
 )
 
 // The kinds of steps, and their counter.
@@ -39,12 +40,10 @@ type Restriction struct {
 
 var restrictions = []Restriction{
 	{"FixedMembers", engine.Features.HasFixedMembers, []string{
-		// After these, a replica has to be replaced.
-		"rot", "shared log lost", "read errors for one start", "log file away for one start",
-		"empty disk", "lose a node for good", "terminate servers", operator.CloneKind, operator.ImageKind, "outgrown disk",
-		"lost quorum", "lost quorum that returns", "lost quorum whose names are reused", "lost quorum after a switch",
-		// These wait for moves.
-		operator.SiteKind, operator.UnfitKind, operator.ZoneKind,
+		// These need a recovery or learners.
+		"lost quorum", "lost quorum that returns", "lost quorum whose names are reused", "lost quorum after a switch", operator.SiteKind,
+		// This needs a learner that shows whether its node is fit, before the old replica goes.
+		operator.UnfitKind,
 	}},
 	{"UntrimmedLog", func(f engine.Features) bool { return f.UntrimmedLog }, []string{
 		"outgrown disk", operator.OneCopyKind,
@@ -72,6 +71,11 @@ func Kinds() []world.Kind {
 
 // watch checks how engines with fixed members are started. It does not wrap them, which would hide their optional interfaces.
 func watch(_ context.Context, w *world.World, _ *rand.Rand) {
+	type replica struct {
+		node engine.NodeID
+		era  engine.GroupIdentity
+	}
+	var started sync.Map
 	for name, d := range w.Drivers {
 		if !d.Features.HasFixedMembers() {
 			continue
@@ -81,7 +85,17 @@ func watch(_ context.Context, w *world.World, _ *rand.Rand) {
 			if slices.ContainsFunc(c.Bootstrap, func(m engine.Member) bool { return m.Suffrage != engine.Voter }) {
 				w.Fail(OnlyVoters, "%s is founded on %s with a learner: %v", c.Group.Name, name, c.Bootstrap)
 			}
-			return open(ctx, c)
+			fsys, dir := c.Storage()
+			files, _ := fsys.List(dir)
+			e, err := open(ctx, c)
+			if err != nil || c.Durability == "memory" {
+				return e, err
+			}
+			_, hasRun := started.LoadOrStore(replica{c.Self, c.Group}, true)
+			if hasRun && len(files) == 0 && c.Bootstrap != nil {
+				w.Fail(FoundsOnce, "node %s has founded %s again, and may have voted there before", c.Self, c.Dir)
+			}
+			return e, nil
 		}
 		w.Drivers[name] = d
 	}
@@ -111,25 +125,10 @@ func ask(ctx context.Context, w *world.World, r *rand.Rand) {
 			w.Count(Refusal)
 		}
 	}
-	for world.Sleep(ctx, 500*time.Millisecond) {
-		checkNoMove(ctx, w, g)
-	}
 }
 
 type command struct {
 	verb     string
 	isBeyond func(engine.Features) bool
 	do       func() error
-}
-
-func checkNoMove(ctx context.Context, w *world.World, g *client.Group) {
-	s, err := g.Status(ctx)
-	if err != nil || !w.Drivers[s.GetInfo().GetSpec().GetEngine()].Features.HasFixedMembers() {
-		return
-	}
-	for _, p := range s.GetHealth().GetProblems() {
-		if p.GetName() == "moving" {
-			w.Fail(NoMove, "%s: %s", s.GetInfo().GetSpec().GetName(), p.GetText())
-		}
-	}
 }

@@ -51,6 +51,16 @@ var rareLines = map[string]string{
 	"a step of a switch fails":                  "a step of the switch of engines has failed",
 }
 
+// partialLines are the rare paths that only a run with a partial engine has.
+var partialLines = map[string]string{
+	"a move begins an era":                 `a step of a move.*new era`,
+	"a leader hands over before it leaves": "its replica leaves the group",
+	"a leader without a state restarts":    "it leads before it has the group's state",
+}
+
+// PartialCounters returns their names.
+func PartialCounters() []string { return slices.Collect(maps.Keys(partialLines)) }
+
 // rareMetrics are rare paths that log nothing, each with the counter that shows it.
 var rareMetrics = map[string]string{
 	"raft installs a snapshot":           "diarchy_raft_snapshots_installed_total",
@@ -71,9 +81,11 @@ func Counters() []string {
 
 // countRareLine counts the rare paths that a line of the log shows.
 func (w *World) countRareLine(line string) {
-	for name, sign := range rareLines {
-		if begin, end, _ := strings.Cut(sign, ".*"); strings.Contains(line, begin) && strings.Contains(line, end) {
-			w.Count(name)
+	for _, signs := range []map[string]string{rareLines, partialLines} {
+		for name, sign := range signs {
+			if begin, end, _ := strings.Cut(sign, ".*"); strings.Contains(line, begin) && strings.Contains(line, end) {
+				w.Count(name)
+			}
 		}
 	}
 }
