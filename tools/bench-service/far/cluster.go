@@ -73,6 +73,10 @@ type system interface {
 	status(ctx context.Context, node int) (status, error)
 	// connect returns a client that prefers a node, or with anyNode one that uses them as it likes.
 	connect(node int) (store.Store, error)
+	// connectOnly returns a client that sends everything to one node.
+	connectOnly(node int) (store.Store, error)
+	// moveLeader asks for another leader.
+	moveLeader(ctx context.Context, from, to int) error
 	// close closes all clients.
 	close()
 }
@@ -85,28 +89,33 @@ type status struct {
 	first, applied     uint64 // positions in the log
 }
 
-// A cluster is three processes of one kind.
+// A cluster is the processes of one kind.
 type cluster struct {
 	kind
 	system
 	hub       *hub
 	dir       string
-	processes [nodes]*exec.Cmd
+	processes [nodesMax]*exec.Cmd
 	// What settle has last found, and a client beside that leader.
 	leader int
 	term   uint64
 	store  store.Store
 }
 
-// start starts a cluster of each kind, and waits until they work. With a time for syncs, their
+// start is startWith for three nodes that are equally far apart.
+func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duration) ([]*cluster, error) {
+	return b.startWith(ctx, kinds, evenly(rtt), syncs)
+}
+
+// startWith starts a cluster of each kind, and waits until they work. With a time for syncs, their
 // disks can be slowed down. The caller must stop the clusters, also after an error.
-func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duration) (all []*cluster, err error) {
+func (b *bench) startWith(ctx context.Context, kinds []kind, rtts layout, syncs time.Duration) (all []*cluster, err error) {
 	for _, k := range kinds {
 		c := &cluster{kind: k, leader: anyNode}
-		if c.dir, err = os.MkdirTemp(b.dir, fmt.Sprintf("%s-%s-", k.engine, rtt)); err != nil {
+		if c.dir, err = os.MkdirTemp(b.dir, fmt.Sprintf("%s-%s-", k.engine, slices.Max(rtts[0]))); err != nil {
 			return all, err
 		}
-		if c.hub, err = newHub(rtt, syncs > 0, b.mtu); err != nil {
+		if c.hub, err = newHub(rtts, syncs > 0, b.mtu); err != nil {
 			return all, err
 		}
 		all = append(all, c)
@@ -121,7 +130,7 @@ func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duratio
 		}
 	}
 	err = together(all, func(_ int, c *cluster) error {
-		for i := range nodes {
+		for i := range c.hub.nodes {
 			if err := c.startNode(i); err != nil {
 				return err
 			}
@@ -138,7 +147,7 @@ func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duratio
 // setSyncs makes every sync take so long, unless the disk is slower.
 func (b *bench) setSyncs(all []*cluster, d time.Duration) {
 	for _, c := range all {
-		for i := range nodes {
+		for i := range c.hub.nodes {
 			c.hub.holdSyncs(i, d-b.sync)
 		}
 	}
@@ -149,7 +158,7 @@ func (b *bench) stop(all []*cluster) {
 		if c.system != nil {
 			c.close()
 		}
-		for i := range nodes {
+		for i := range c.hub.nodes {
 			c.kill(i)
 		}
 	}
@@ -204,13 +213,13 @@ func (c *cluster) kill(i int) {
 }
 
 // follower returns a node that does not lead.
-func (c *cluster) follower() int { return (c.leader + 1) % nodes }
+func (c *cluster) follower() int { return (c.leader + 1) % c.hub.nodes }
 
 // settle waits until all nodes have the same term and a leader, and puts the client beside it.
 func (c *cluster) settle(ctx context.Context) error {
 	return await(ctx, 20*time.Millisecond, func(ctx context.Context) (err error) {
 		leader, terms := anyNode, map[uint64]bool{}
-		for i := range nodes {
+		for i := range c.hub.nodes {
 			s, err := c.status(ctx, i)
 			if err == nil && !s.knowsLeader {
 				err = errors.New("it knows no leader")

@@ -25,7 +25,7 @@ data_dir = "n%[1]d"
 gossip {
   bind             = "%[2]s:7946"
   join             = [%[3]s]
-  bootstrap_expect = 3
+  bootstrap_expect = %[12]d
   encrypt_file     = %[4]q
 }
 peer { bind = "%[2]s:7950" }
@@ -41,11 +41,12 @@ tls {
 group %[9]q {
   engine  = %[10]q
   machine = "builtin:kv"
+  replicas = %[12]d
   options = { %[11]s }
 }
 `
 
-// diarchySystem is three agents with one group.
+// diarchySystem is some agents with one group.
 type diarchySystem struct {
 	hub       *hub
 	secrets   secrets
@@ -55,16 +56,16 @@ type diarchySystem struct {
 
 func newDiarchy(h *hub, s secrets, k kind, dir string) (*diarchySystem, error) {
 	var join, options []string
-	for i := range nodes {
+	for i := range h.nodes {
 		join = append(join, fmt.Sprintf(`"%s:7946"`, ip(i)))
 	}
 	for _, option := range k.options {
 		key, value, _ := strings.Cut(option, "=")
 		options = append(options, fmt.Sprintf("%s = %q", key, value))
 	}
-	for i := range nodes {
+	for i := range h.nodes {
 		text := fmt.Appendf(nil, nodeConfig, i, ip(i), strings.Join(join, ", "), s.gossipKey(), s.tokenFile(),
-			s.ca(), s.cert(i), s.key(i), group, k.engine, strings.Join(options, ", "))
+			s.ca(), s.cert(i), s.key(i), group, k.engine, strings.Join(options, ", "), h.nodes)
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("n%d.hcl", i)), text, 0o600); err != nil {
 			return nil, err
 		}
@@ -104,10 +105,15 @@ func (d *diarchySystem) status(ctx context.Context, node int) (status, error) {
 	}, nil
 }
 
+func (d *diarchySystem) moveLeader(ctx context.Context, from, to int) error {
+	_, err := d.rpc(from).PlaceLeader(ctx, &pb.PlaceLeaderRequest{Group: group, Node: fmt.Sprint("n", to)})
+	return err
+}
+
 func (d *diarchySystem) connect(node int) (store.Store, error) {
 	config := client.Config{Dial: d.hub.dial}
-	for i := range nodes {
-		config.Addresses = append(config.Addresses, clientAddr((max(node, 0)+i)%nodes))
+	for i := range d.hub.nodes {
+		config.Addresses = append(config.Addresses, clientAddr((max(node, 0)+i)%d.hub.nodes))
 	}
 	return d.client(config)
 }

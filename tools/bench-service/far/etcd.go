@@ -15,18 +15,18 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// etcdSystem is three members of etcd.
+// etcdSystem is some members of etcd.
 type etcdSystem struct {
 	hub              *hub
 	secrets          secrets
 	peers, endpoints []string
-	askers           [nodes]clientv3.Maintenance
+	askers           [nodesMax]clientv3.Maintenance
 	clients          []*clientv3.Client
 }
 
 func newEtcd(h *hub, s secrets) (*etcdSystem, error) {
 	e := &etcdSystem{hub: h, secrets: s}
-	for i := range nodes {
+	for i := range h.nodes {
 		e.peers = append(e.peers, fmt.Sprintf("https://%s:2380", ip(i)))
 		e.endpoints = append(e.endpoints, fmt.Sprintf("https://%s:2379", ip(i)))
 		c, err := e.client(e.endpoints[i:])
@@ -73,6 +73,16 @@ func (e *etcdSystem) connect(node int) (store.Store, error) {
 	}
 	c, err := e.client(endpoints)
 	return store.Etcd(c), err
+}
+
+func (e *etcdSystem) connectOnly(node int) (store.Store, error) { return e.connect(node) }
+
+func (e *etcdSystem) moveLeader(ctx context.Context, from, to int) error {
+	a, err := e.askers[to].Status(ctx, e.endpoints[to])
+	if err == nil {
+		_, err = e.askers[from].MoveLeader(ctx, a.Header.MemberId)
+	}
+	return err
 }
 
 func (e *etcdSystem) close() {

@@ -16,21 +16,22 @@ import (
 
 // A hub has the sites of one cluster. Its thread delays their packets and their syncs.
 type hub struct {
+	nodes int
 	sites []*site
 	done  chan struct{}
 
 	mu       sync.Mutex
-	links    [nodes][nodes]link   // from, to
-	ports    [nodes]link          // what a site sends passes its port first
-	firewall firewall             // nil lets all pass
-	holds    [nodes]time.Duration // what is added to each sync
+	links    [nodesMax][nodesMax]link // from, to
+	ports    [nodesMax]link           // what a site sends passes its port first
+	firewall firewall                 // nil lets all pass
+	holds    [nodesMax]time.Duration  // what is added to each sync
 	closed   bool
 	// dialling is held for reading during a dial, so that no site is closed meanwhile.
 	dialling sync.RWMutex
 
 	// Only the hub's thread uses these, until it is done. Nothing in a queue overtakes.
-	packets [nodes][nodes][]waiting
-	syncs   [nodes][]waiting
+	packets [nodesMax][nodesMax][]waiting
+	syncs   [nodesMax][]waiting
 	late    lateness
 }
 
@@ -48,9 +49,9 @@ const (
 	idleMax = 100 * time.Millisecond
 )
 
-func newHub(rtt time.Duration, holdSyncs bool, mtu int) (*hub, error) {
-	h := &hub{done: make(chan struct{})}
-	for i := range nodes {
+func newHub(rtts layout, holdSyncs bool, mtu int) (*hub, error) {
+	h := &hub{nodes: len(rtts), done: make(chan struct{})}
+	for i := range h.nodes {
 		s, err := newSite(i, holdSyncs, mtu)
 		if err != nil {
 			h.closeSites()
@@ -58,7 +59,7 @@ func newHub(rtt time.Duration, holdSyncs bool, mtu int) (*hub, error) {
 		}
 		h.sites = append(h.sites, s)
 	}
-	h.eachLink(func(_, _ int, l *link) { l.delay = rtt / 2 })
+	h.eachLink(func(from, to int, l *link) { l.delay = rtts[from][to] / 2 })
 	go h.run()
 	return h, nil
 }
@@ -67,8 +68,8 @@ func newHub(rtt time.Duration, holdSyncs bool, mtu int) (*hub, error) {
 func (h *hub) eachLink(f func(from, to int, l *link)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for from := range nodes {
-		for to := range nodes {
+	for from := range h.nodes {
+		for to := range h.nodes {
 			f(from, to, &h.links[from][to])
 		}
 	}
@@ -128,14 +129,14 @@ func (h *hub) closeSites() {
 func (h *hub) run() {
 	defer close(h.done)
 	bePunctual()
-	var fds [2 * nodes]unix.PollFd
+	fds := make([]unix.PollFd, 2*h.nodes)
 	for i, s := range h.sites {
 		fds[i] = unix.PollFd{Fd: int32(s.tun), Events: unix.POLLIN}
-		fds[nodes+i] = unix.PollFd{Fd: int32(s.disk), Events: unix.POLLIN}
+		fds[h.nodes+i] = unix.PollFd{Fd: int32(s.disk), Events: unix.POLLIN}
 	}
 	for buf := make([]byte, mtuMax); ; {
 		wait := unix.NsecToTimespec(int64(max(0, time.Until(h.deliver()))))
-		if _, err := unix.Ppoll(fds[:], &wait, nil); err != nil {
+		if _, err := unix.Ppoll(fds, &wait, nil); err != nil {
 			continue // a signal
 		}
 		h.mu.Lock()
@@ -143,7 +144,7 @@ func (h *hub) run() {
 			if fds[i].Revents&unix.POLLIN != 0 {
 				h.receive(i, buf)
 			}
-			if fds[nodes+i].Revents&unix.POLLIN == 0 {
+			if fds[h.nodes+i].Revents&unix.POLLIN == 0 {
 				continue
 			}
 			if id, ok := nextSync(s.disk); ok {
@@ -175,7 +176,7 @@ func (h *hub) receive(from int, buf []byte) {
 			return
 		}
 		to := int(buf[19]) - 1 // the last byte of the destination in an IPv4 header
-		if n < 20 || buf[0]>>4 != 4 || to < 0 || to >= nodes || len(h.packets[from][to]) >= packetsMax {
+		if n < 20 || buf[0]>>4 != 4 || to < 0 || to >= h.nodes || len(h.packets[from][to]) >= packetsMax {
 			continue
 		}
 		sent, ok := h.ports[from].accept(time.Now(), n)
@@ -208,7 +209,7 @@ func (h *hub) deliver() time.Time {
 	}
 	for to, s := range h.sites {
 		drain(&h.syncs[to], func(w waiting) { releaseSync(s.disk, w.sync) })
-		for from := range nodes {
+		for from := range h.nodes {
 			drain(&h.packets[from][to], func(w waiting) {
 				h.late.record(time.Since(w.due))
 				_, _ = unix.Write(s.tun, w.packet) // a packet may be lost

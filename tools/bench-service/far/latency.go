@@ -115,14 +115,14 @@ func (b *bench) reads(ctx context.Context, rtt time.Duration, t *table) error {
 	return nil
 }
 
-// readers returns a player beside each leader, and on vsr one beside a present follower.
+// readers returns a player beside each leader, and for Diarchy one beside a present follower.
 func readers(ctx context.Context, all []*cluster) ([]player, error) {
 	players := besideLeaders(all)
 	for _, c := range all {
-		if c.engine != vsr {
+		if c.engine == etcd {
 			continue
 		}
-		s, err := c.system.(*diarchySystem).connectOnly(c.follower())
+		s, err := c.connectOnly(c.follower())
 		if err == nil {
 			err = await(ctx, 20*time.Millisecond, func(ctx context.Context) error { return s.Get(ctx, store.Key(0)) })
 		}

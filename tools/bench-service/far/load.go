@@ -16,12 +16,13 @@ import (
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
-// A load says what clients do. One of its numbers is set.
+// A load says what clients do. One of clients, rate and percent is set.
 type load struct {
 	read    bool
 	clients int // each waits for its answer before it sends its next request
 	rate    int // so many a second at random times, however long others take
 	percent int // the same, with this share of the most that the system can take
+	writes  int // this percentage of the reads are writes instead, which count only if they fail
 }
 
 var loadSyntax = regexp.MustCompile(`^(put|get)(?:\*([1-9]\d{0,3})|@([1-9]\d{0,5})|@([1-9]\d?)%)$`)
@@ -32,7 +33,7 @@ func parseLoad(text string) (load, error) {
 		return load{}, fmt.Errorf("%q is not like put@300, get@25%% or put*64", text)
 	}
 	number := func(i int) int { n, _ := strconv.Atoi(m[i]); return n }
-	return load{m[1] == "get", number(2), number(3), number(4)}, nil
+	return load{read: m[1] == "get", clients: number(2), rate: number(3), percent: number(4)}, nil
 }
 
 func (l load) String() string {
@@ -62,10 +63,15 @@ func (l load) apply(ctx context.Context, s store.Store, end time.Time, done func
 	ctx, cancel := context.WithDeadline(ctx, end.Add(patience))
 	defer cancel()
 	operate := func(planned time.Time) {
-		if key := store.Key(rand.Int64N(keys)); l.read {
-			done(planned, s.Get(ctx, key))
-		} else {
+		switch key := store.Key(rand.Int64N(keys)); {
+		case !l.read:
 			done(planned, s.Put(ctx, key, store.Value))
+		case rand.IntN(100) >= l.writes:
+			done(planned, s.Get(ctx, key))
+		default:
+			if err := s.Put(ctx, key, store.Value); err != nil {
+				done(planned, err)
+			}
 		}
 	}
 	var wg sync.WaitGroup

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command far measures Diarchy and etcd as they are deployed: three processes with TLS and default
+// Command far measures Diarchy and etcd as they are deployed: three or five processes with TLS and default
 // settings, a delay between the nodes, and operations that arrive at random times. It prints
 // Markdown tables that have each figure beside its goal. 'make bench-far' builds and starts it.
 //
@@ -49,6 +49,7 @@ var parts = []part{
 	{"writes", "Writes: p50, p99 in ms", atEachRTT((*bench).writes)},
 	{"syncs", "Writes with slow syncs: p50, p99 in ms", atEachRTT((*bench).syncs)},
 	{"reads", "Linearizable reads, at the leader and at a follower: p50, p99 in ms", atEachRTT((*bench).reads)},
+	{"regions", "Linearizable reads with 2+2+1 voters in three regions, and the leader in east: p50, p99 in ms", (*bench).regions},
 	{"slow", "One slow follower: writes, p50, p99 in ms", atEachRTT((*bench).slowFollower)},
 	{"failover", "The leader is killed: pause of writes in ms, median and longest", atEachRTT((*bench).failover)},
 	{"catchup", "A follower catches up: share of its link, and seconds from its start", atEachRTT((*bench).catchUp)},

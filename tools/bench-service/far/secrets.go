@@ -26,7 +26,7 @@ type secrets struct {
 func makeSecrets(ctx context.Context, diarchy, dir string) (secrets, error) {
 	s := secrets{dir, client.NewToken(), x509.NewCertPool()}
 	commands := [][]string{{"tls", "ca", "create"}}
-	for i := range nodes {
+	for i := range nodesMax {
 		commands = append(commands, []string{"tls", "cert", "create", fmt.Sprint("n", i), "--ip", ip(i).String()})
 	}
 	for _, args := range commands {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	nodes          = 3
+	nodesMax       = 5
 	mtuMax         = 9000
 	insideVariable = "BENCH_FAR_INSIDE"
 	favourFD       = 3 // inside, the pipe to favour
