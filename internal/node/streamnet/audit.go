@@ -153,10 +153,9 @@ func (a *auditor) round(conns []*streamConn) {
 func (a *auditor) judge(c *streamConn, sent uint32, theirs receipt) bool {
 	now := a.net.sweeps.Load()
 	if !theirs.known {
-		c.out, c.in = stall{}, stall{}
-		c.settle(sent, now)
-		return false
+		return a.judgeUnknown(c, sent, now)
 	}
+	c.wasKnown = true
 	before := c.out
 	c.out.observe(sent, theirs, a.patience)
 	c.in.observe(theirs.sent, c.receipt(), a.patience)
@@ -168,6 +167,20 @@ func (a *auditor) judge(c *streamConn, sent uint32, theirs receipt) bool {
 		c.settle(sent, now)
 	}
 	return c.out.isFatal() || c.in.isFatal()
+}
+
+// judgeUnknown is for a connection that the other node does not have. If it has had it, it has closed it or restarted,
+// and a firewall may have dropped the news. Otherwise the two ends may only disagree on the ID.
+func (a *auditor) judgeUnknown(c *streamConn, sent uint32, now uint64) bool {
+	own := c.receipt()
+	if (c.wasKnown || c.meter != nil) && own.reading { // a reader gets the last bytes and the end, unless they are lost
+		c.in = stall{}
+		c.out.observe(sent, receipt{reading: true, received: sent - 1, progress: own.progress}, a.patience)
+		return c.out.isFatal()
+	}
+	c.out, c.in = stall{}, stall{}
+	c.settle(sent, now)
+	return false
 }
 
 // giveUp closes dead connections at both ends. The other node hears of it first: it may never see this end

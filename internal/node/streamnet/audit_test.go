@@ -250,3 +250,17 @@ func TestAuditLineClosesWithTheLastConnection(t *testing.T) {
 		}
 	})
 }
+
+// The protocol kit sends on connections that never carry an answer, so it has no timeout of its own.
+func TestConnectionThatTheOtherEndHasLostIsGivenUp(t *testing.T) {
+	audited(t, func(t *testing.T, r *auditRig) {
+		mine, theirs := r.connectAndRead()
+		mine.put(1)
+		time.Sleep(5 * time.Second)
+		r.net.Forget("a", "b", "")
+		_ = theirs.Close()
+		mine.put(1)
+		time.Sleep(10 * time.Second)
+		wantDead(t, true, mine)
+	})
+}

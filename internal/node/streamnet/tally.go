@@ -29,7 +29,8 @@ type tally struct {
 	stuck, dead atomic.Bool
 
 	// Only the running round of the node's auditor uses these.
-	out, in stall
+	out, in  stall
+	wasKnown bool // the other node has had a receipt for it
 }
 
 // connID names a connection at both ends. The audit leaves out connections whose ID is 0.
