@@ -328,14 +328,17 @@ func printItem(cmd *cobra.Command, item kv.Item) error {
 }
 
 func printItems(cmd *cobra.Command, items []kv.Item, more bool) error {
-	value, rows := make([]itemRow, 0, len(items)), [][]string{}
-	for _, i := range items {
-		value = append(value, itemRowOf(i))
-		rows = append(rows, []string{printable(i.Key), printable(string(i.Value)), fmt.Sprint(i.Revision)})
-	}
 	if jsonOutput(cmd) {
+		value := make([]itemRow, len(items))
+		for n, i := range items {
+			value[n] = itemRowOf(i)
+		}
 		printJSON(cmd.OutOrStdout(), map[string]any{"items": value, "more": more})
 		return nil
+	}
+	rows := make([][]string, len(items))
+	for n, i := range items {
+		rows[n] = []string{printable(i.Key), printable(string(i.Value)), fmt.Sprint(i.Revision)}
 	}
 	if err := writeTable(cmd.OutOrStdout(), []string{"KEY", "VALUE", "REVISION"}, rows); err != nil {
 		return err
@@ -349,11 +352,22 @@ func printItems(cmd *cobra.Command, items []kv.Item, more bool) error {
 // printable quotes unprintable text and cuts long text, so that a table stays readable.
 func printable(s string) string {
 	const width = 64
-	if q := strconv.Quote(s); q != `"`+s+`"` || s == "" {
-		s = q
+	needsEscape := func(r rune) bool { return r == '"' || r == '\\' || !strconv.IsPrint(r) }
+	if s == "" || !utf8.ValidString(s) || strings.ContainsFunc(s, needsEscape) {
+		s = strconv.Quote(firstRunes(s, width)) // the rest would be cut off anyway
 	}
-	if r := []rune(s); len(r) > width {
-		return string(r[:width]) + "…"
+	if start := firstRunes(s, width); start != s {
+		return start + "…"
+	}
+	return s
+}
+
+func firstRunes(s string, n int) string {
+	for i := range s {
+		if n == 0 {
+			return s[:i]
+		}
+		n--
 	}
 	return s
 }

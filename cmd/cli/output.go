@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -48,7 +49,8 @@ func table(cmd *cobra.Command, value any, headings []string, rows [][]string) er
 }
 
 func writeTable(w io.Writer, headings []string, rows [][]string) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	var text bytes.Buffer // a tabwriter writes each cell and each padding alone
+	t := tabwriter.NewWriter(&text, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, strings.Join(headings, "\t"))
 	for _, r := range rows {
 		cells := make([]string, len(r))
@@ -57,7 +59,9 @@ func writeTable(w io.Writer, headings []string, rows [][]string) error {
 		}
 		fmt.Fprintln(t, strings.Join(cells, "\t"))
 	}
-	return t.Flush()
+	_ = t.Flush() // a buffer takes everything
+	_, err := w.Write(text.Bytes())
+	return err
 }
 
 // done prints a formatted line. With -o json it prints the value instead.
