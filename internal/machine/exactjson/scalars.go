@@ -1,6 +1,7 @@
 package exactjson
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"reflect"
@@ -25,10 +26,16 @@ func setScalar(v reflect.Value, info *typeInfo, text []byte) bool {
 	}
 	switch kind := v.Kind(); {
 	case kind == reflect.String:
-		if v.Type() == numberType || !isVerbatim(text) {
+		switch {
+		case v.Type() == numberType:
+			return false
+		case isVerbatim(text):
+			v.SetString(string(text[1 : len(text)-1]))
+		case hasOrdinaryEscapes(text):
+			v.SetString(string(unquote(text)))
+		default:
 			return false
 		}
-		v.SetString(string(text[1 : len(text)-1]))
 	case v.CanInt():
 		n, err := strconv.ParseInt(string(text), 10, 64)
 		if err != nil || !beginsAsNumber(text) || v.OverflowInt(n) {
@@ -71,6 +78,12 @@ func beginsAsNumber(text []byte) bool {
 		return text[1] != '0'
 	}
 	return text[0] != '+' && (text[0] != '0' || len(text) == 1)
+}
+
+// hasOrdinaryEscapes reports whether a text is a valid JSON string without surrogates, which unquote reads in its own way.
+func hasOrdinaryEscapes(text []byte) bool {
+	return bytes.HasPrefix(text, []byte(`"`)) && bytes.HasSuffix(text, []byte(`"`)) &&
+		!bytes.Contains(text, []byte(`\ud`)) && !bytes.Contains(text, []byte(`\uD`)) && json.Valid(text)
 }
 
 // isVerbatim reports whether a text is a valid JSON string that stands for the bytes between its quotes.

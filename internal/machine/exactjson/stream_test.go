@@ -84,13 +84,14 @@ func scalarsAlike(t failer, text string) {
 	streamsAlike[[]byte](t, text)
 	streamsAlike[**string](t, text)
 	streamsAlike[*time.Time](t, text)
-	streamsAlike[map[string]label](t, "{"+text+":"+text+"}")
+	streamsAlike[map[string]label](t, `{"":`+text+"}")
+	streamsAlike[map[string]int](t, "{"+strings.ToLower(text)+":1}") // only an Encoder's spelling of an escaped byte must be kept
 	streamsAlike[map[int8]time.Time](t, "{"+text+":null}")
 }
 
 func FuzzScalars(f *testing.F) {
 	for _, seed := range strings.Split(`0|-0|-|+1|01|-01|1_0|127|128|-128|-129|65536|9223372036854775808|1.|.5|1.5|1e39|1E+2|1e400|0x10|Inf|NaN|1 | 1|1 1||`+
-		`true|false|True|null|nul|nulll|""|"|"a|"a"b"|"a" |"é"|"\u00e9"|"\\"|"\\\""|"\"|"7"|"YQ=="|"YQ"|"YR=="|"Y\nQ=="|[1]|{}|`+
+		`true|false|True|null|nul|nulll|""|"|"a|"a"b"|"a" |"é"|"\u00e9"|"\uDC80"|"\udc80"|"\ud83d\udca9"|"\u12"|"\x"|"\\"|"\\\""|"\"|"7"|"YQ=="|"YQ"|"YR=="|"Y\nQ=="|[1]|{}|`+
 		`"2030-01-05T09:00:00Z"|"2030-01-05T09:00:00.5+01:00"|"2030-01-05T09:00:00+00:00"|"2030-13-05T09:00:00Z"|"\t"`+"|\"\xff\"|\"\t\"|\"YQ\n==\"", "|") {
 		f.Add(seed)
 	}

@@ -151,11 +151,16 @@ class Reader:
             raise Error("the group does not run the key-value machine: its answer cannot be decoded", "internal", self._happened)
 
     def take(self, size: int) -> bytes:
-        self._at += size
-        self.expect(self._at <= len(self._data))
-        return self._data[self._at - size : self._at]
+        end = self._at = self._at + size
+        if end > len(self._data):
+            self.expect(False)
+        return self._data[end - size : end]
 
     def number(self) -> int:
+        at = self._at
+        if at < len(self._data) and (value := self._data[at]) < 0x80:  # most are, and a watch reads eight for each item
+            self._at = at + 1
+            return value
         value = shift = 0
         byte = 0x80
         for byte in self._data[self._at : self._at + 10]:
