@@ -27,7 +27,7 @@ lint: ## format, vet, staticcheck, shellcheck
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
-PYTHON_PROJECTS = examples/python-queue examples/python-reservations internal/app/scaffold/python internal/app/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
+PYTHON_PROJECTS = examples/python-queue examples/python-reservations internal/app/scaffold/python internal/app/scaffold/python-sql tools/bench-service/apps/python tools/bench-service/wide/python sdks/suite/testdata/ledger
 RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python sdks/suite/testdata/applications examples/shop $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
@@ -37,7 +37,7 @@ lint-python: ## ruff on the Python package, its example, template and benchmark,
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 	MYPYPATH=sdks/python/src mypy --config-file examples/shop/pyproject.toml --cache-dir bin/mypy-shop --exclude '/test_' examples/shop
 
-TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue internal/app/scaffold/typescript internal/app/scaffold/typescript-sql) tools/bench-service/apps/typescript sdks/suite/testdata/applications
+TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue internal/app/scaffold/typescript internal/app/scaffold/typescript-sql) tools/bench-service/apps/typescript tools/bench-service/wide/typescript sdks/suite/testdata/applications
 NPM_BIN = sdks/typescript/node_modules/.bin
 NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
 $(NPM_TOOLS): sdks/typescript/package-lock.json
@@ -243,6 +243,9 @@ bench-watch: ## watches and locks beside etcd's
 
 bench-far: ## the same with TLS and distant nodes, on Linux: 20 minutes; FAR='-parts writes -rtt 20ms' measures a part
 	$(call beside-etcd,./far) $(FAR)
+
+bench-wide: $(NPM_TOOLS) ## many features through each interface, on two sizes, beside etcd and sqlite3, on Linux; WIDE='-parts kv -engines vsr' measures a part
+	$(call beside-etcd,./wide) $(WIDE)
 
 bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 5 minutes; APPS='-rows python,asyncpg' measures a part
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
