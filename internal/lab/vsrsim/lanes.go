@@ -59,6 +59,8 @@ var lanes = []lane{
 	{name: "wipe", odds: 0.05, on: []string{"wipe", "return", "members"}, off: []string{"memory"}, shape: atLeastThree,
 		needs: []string{"Wiped", "Returned", "ReturnedLate", "Replaced", "Promotions", "Removals", "Epochs"}},
 	{name: "large-commits", odds: 0.3, shape: largeCommits, needs: []string{"LargeCommits", "Crashes", "Lost", "ViewsEntered", "Epochs", "RestTicks"}},
+	{name: "split-reads", odds: 0.05, on: []string{"cuts", "doubt"}, off: []string{"memory"}, shape: splitReads,
+		needs: []string{"BackupAnswered", "BackupReadsRefused", "Partitions", "Replayed", "ViewsEntered"}},
 }
 
 // largeCommits makes primaries treat commits of a few commands as large, tell of lone ones, or both. In other lanes they do neither.
@@ -187,6 +189,15 @@ func tinyLog(o *Options, d *rng) {
 func manyReads(o *Options, d *rng) {
 	atLeastThree(o, d)
 	o.Reads = d.between(0.3, 0.8)
+}
+
+// splitReads lets a primary serve in a minority of five voters long after the others have replaced it. Old answers arrive again.
+func splitReads(o *Options, d *rng) {
+	o.Voters, o.Learners, o.Reads = 5, 1, d.between(0.3, 0.7)
+	o.SuspectMin, o.ViewChange, o.Patience = o.Heartbeat+d.within(3, 6), d.within(40, 80), 0
+	o.SuspectMax = o.SuspectMin + d.within(0, 10)
+	o.Cuts, o.CutTicks, o.Replay = d.between(0.02, 0.05), uint64(d.within(40, 100)), d.between(0.05, 0.3)
+	o.Clients, o.Think, o.Events = d.within(2, 4), uint64(d.within(microticks/4, microticks)), max(o.Events, 15000)
 }
 
 // fewRequests leaves the group idle most of the time.
