@@ -25,6 +25,7 @@ var cases = []testCase{
 	{"CutOneWay", 3, caseCutOneWay},
 	{"CutBridge", 5, caseBridge},
 	{"MinorityCommitsNothing", 5, caseMinority},
+	{"HalfIsNoQuorum", 4, caseHalves},
 	{"PauseLeader", 3, casePauseLeader},
 	{"FaultsUnderLoad", 5, caseFaultsUnderLoad},
 	{"MachineHangs", 3, caseMachineHangs},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -97,6 +98,36 @@ func caseMinority(c *cluster) {
 	c.leader(l, f)
 	c.write(put(1))
 	c.healAll()
+	c.awaitCaughtUp()
+}
+
+// caseHalves splits four voters into two pairs, and finds a majority of (n+1)/2. At most one pair may commit.
+func caseHalves(c *cluster) {
+	c.leader()
+	pairs := [][]*node{c.nodes[:2], c.nodes[2:]}
+	for _, a := range pairs[0] {
+		for _, b := range pairs[1] {
+			a.cut(b)
+		}
+	}
+	c.sleep(5 * time.Second) // for an election
+	commits := func(n *node) bool {
+		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+		defer cancel()
+		_, err := n.g.Propose(ctx, service.Command{Data: put(1)})
+		return err == nil
+	}
+	if slices.ContainsFunc(pairs[0], commits) && slices.ContainsFunc(pairs[1], commits) {
+		c.t.Fatal(mark.Unsafe + "both halves of a group of four acknowledged a command: a majority is n/2+1")
+	}
+	c.healAll()
+	c.write(put(2))
+	c.awaitCaughtUp()
+	old := c.leader()
+	old.isolate()
+	c.leader(old)
+	c.write(put(3))
+	old.heal()
 	c.awaitCaughtUp()
 }
 
