@@ -27,7 +27,8 @@ type Agents struct {
 	// Driver, Durability and Options are the group's engine, durability and options.
 	Driver, Durability string
 	Options            map[string]string
-	// Implementation is the driver that Program knows by the name Driver. Only the fault "power-cut" needs it.
+	// Implementation is the driver that Program knows by the name Driver. The fault "power-cut" needs it,
+	// and its features tell what cannot be measured.
 	Implementation engine.Driver
 	// Timeouts are the engine's default timeouts. The results show them if Options set no
 	// timeouts.
@@ -45,10 +46,19 @@ const startWithin = 60 * time.Second
 func (a Agents) Contestant() Contestant {
 	return Contestant{
 		Engine: Engine{Name: a.Name, Settings: settingsOf(a.Driver, a.Durability, a.Options, a.Timeouts)}, Start: a.start, Suffers: a.suffers,
-		Applies:  func(Work) string { return "" },
+		Applies:  a.applies,
 		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts), hasSites: true, traces: true, group: a.group,
 		local: &InProcess{Driver: a.Implementation, Durability: a.Durability, Options: a.Options},
 	}
+}
+
+// applies is the value of Contestant.Applies for Agents.
+func (a Agents) applies(w Work) string {
+	if w.Layout == nil || len(w.Layout.places()) < 2 || !a.Implementation.Features.NoTransfer {
+		return ""
+	}
+	return noTransfer + ", so neither the latencies for each place of the leader nor the loss of the leader's site can be measured: " +
+		"leave out the engine or --sites, or give it leadership transfer, which for a protocol of the kit is the method Campaign"
 }
 
 // settingsOf returns a group's settings, to show in the results.

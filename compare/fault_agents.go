@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -51,6 +52,16 @@ var agentFaults = map[string]func(*targets, context.Context) (undoFunc, error){
 func (a Agents) suffers(fault string, w Work) string {
 	if fault == "kill-plugin" && !strings.HasPrefix(w.Machine, "plugin:") {
 		return fmt.Sprintf("its state machine, %s, does not run in its own process: use --machine plugin:kv", w.Machine)
+	}
+	return lacksTransfer(a.Implementation, fault)
+}
+
+const noTransfer = "it cannot transfer leadership"
+
+// lacksTransfer returns a reason if a fault needs leadership transfer, and the engine has none.
+func lacksTransfer(d engine.Driver, fault string) string {
+	if d.Features.NoTransfer && (fault == "transfer" || fault == "flap-leader") {
+		return noTransfer
 	}
 	return ""
 }

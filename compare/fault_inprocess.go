@@ -18,8 +18,8 @@ import (
 // suffers implements Contestant.Suffers for InProcess. Nodes in this process cannot be
 // killed or paused.
 func (p InProcess) suffers(fault string, _ Work) string {
-	if p.Driver.Features.NoTransfer && (fault == "transfer" || fault == "flap-leader") {
-		return "it cannot transfer leadership"
+	if why := lacksTransfer(p.Driver, fault); why != "" {
+		return why
 	}
 	switch fault {
 	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine",

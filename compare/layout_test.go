@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
 )
 
 // layoutOf makes a layout from "east=2 west=2* office=0" and "east-west=12", in milliseconds. A star marks the standby.
@@ -171,5 +173,19 @@ func TestPausesAreSummed(t *testing.T) {
 		if r.Pauses = o.pauses; math.Abs(r.FirstWriteS-c.seconds) > 1e-6 || r.isStoppedAt(8) != c.stoppedAt {
 			t.Errorf("%s, %v: %g s in %v", c.fault, c.writes, r.FirstWriteS, r.Pauses)
 		}
+	}
+}
+
+func TestSitesNeedTransfer(t *testing.T) {
+	x := Agents{Name: "mine", Implementation: engine.Driver{Features: engine.Features{NoTransfer: true}}}.Contestant()
+	for _, c := range []Config{{Work: Work{Layout: twoAndASmallThird()}}, {Faults: []string{"transfer"}}} {
+		c.Contestants = []Contestant{x}
+		if err := c.Check(); err == nil || !strings.Contains(err.Error(), "engine mine: it cannot transfer leadership") {
+			t.Errorf("%+v: %v", c.Faults, err)
+		}
+	}
+	oneSite := Config{Contestants: []Contestant{x}, Work: Work{Layout: layoutOf("east=3 west=3*", "east-west=30")}}
+	if err := oneSite.Check(); err != nil {
+		t.Errorf("with all voters in one site: %v", err)
 	}
 }

@@ -68,9 +68,11 @@ const AutoFrom = 1000
 // autoSteps is the maximum number of rates that Config.Auto offers to an engine.
 const autoSteps = 11
 
-// Check validates a configuration, except for its Contestants.
+// Check validates a configuration. Its Contestants may still be missing.
 func (c Config) Check() error {
-	c.Contestants = []Contestant{{}}
+	if len(c.Contestants) == 0 {
+		c.Contestants = []Contestant{{}}
+	}
 	return c.fill()
 }
 

@@ -142,6 +142,9 @@ var ErrBroken = errors.New("an engine broke a promise")
 // Run runs the comparison. It prints the result to the first writer and progress messages to the
 // second, and writes the files of --out. live is true if the second writer is a terminal.
 func (f *Flags) Run(ctx context.Context, out, status io.Writer, live bool) error {
+	if err := f.Check(); err != nil { // now with the contestants
+		return usagef("%v", err)
+	}
 	p := &printer{out: status, live: live}
 	f.Progress = p.progress
 	r, err := compare.Run(ctx, f.Config)
