@@ -110,6 +110,14 @@ func (r *rawNode) Read(round uint64) {
 	r.ready()
 }
 
+// Campaign implements protocol.Campaigner. Only MsgTimeoutNow makes raft skip its pre-vote.
+func (r *rawNode) Campaign() {
+	s := r.node.BasicStatus()
+	orPanic(r.node.Step(&pb.Message{Type: pb.MsgTimeoutNow.Enum(), From: &s.Lead, To: &s.ID}))
+	r.restartTimer()
+	r.ready()
+}
+
 func (r *rawNode) Status() protocol.Status {
 	switch s := r.node.BasicStatus(); s.RaftState {
 	case raft.StateFollower:

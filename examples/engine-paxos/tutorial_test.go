@@ -78,6 +78,15 @@ func TestTutorialSkeleton_long(t *testing.T) {
 	expectShown(t, "skeleton", string(said))
 }
 
+func TestTutorialPass_long(t *testing.T) {
+	out, err := exec.Command("go", "test", "-count=1", "-v", "-run", "^TestExplore$", "./paxos").CombinedOutput()
+	said := regexp.MustCompile(`(?s)(TestExplore: .*)--- PASS`).FindSubmatch(out)
+	if err != nil || said == nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	expectShown(t, "pass", string(said[1]))
+}
+
 func TestTutorialBugs_extended(t *testing.T) {
 	must(t, program.NoteSources())
 	diffs := blocks(t, "diff")
@@ -90,7 +99,7 @@ func TestTutorialBugs_extended(t *testing.T) {
 				b.new += line[1:]
 			}
 		}
-		f := search(t, b)
+		f := search(t, b, 3000)
 		if i == 0 {
 			expectShown(t, label, f.String())
 		} else {

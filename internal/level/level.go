@@ -175,6 +175,8 @@ const (
 	QuorumReads = 10
 	// MembersByEras: a group whose engine has fixed members switches without a minority, and changes its members by a new era.
 	MembersByEras = 10
+	// KitHandover: the leader of an engine from the protocol kit can ask another replica to campaign.
+	KitHandover = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -29,13 +29,23 @@ type election struct {
 	last  uint64
 }
 
-// probe begins an election, with the next ballot that belongs to this replica.
-func (r *replica) probe() {
+// beginElection chooses the next ballot that belongs to this replica.
+func (r *replica) beginElection() {
 	r.follow(protocol.None)
 	size := uint64(len(r.env.Members()))
 	ballot := (r.ballot+size-1)/size*size + uint64(r.env.Self())
 	r.election = &election{ballot: ballot, supporters: map[protocol.ID]bool{}, promised: map[protocol.ID]bool{}, votes: map[uint64]protocol.Entry{}}
-	r.broadcast(Probe{ballot})
+}
+
+func (r *replica) probe() {
+	r.beginElection()
+	r.broadcast(Probe{r.election.ballot})
+}
+
+// Campaign implements protocol.Campaigner. The leader has asked for this election, so it needs no Probe.
+func (r *replica) Campaign() {
+	r.beginElection()
+	r.becomeCandidate()
 }
 
 func (r *replica) onProbe(from protocol.ID, m Probe) {
@@ -55,10 +65,15 @@ func (r *replica) onSupport(from protocol.ID, m Support) {
 	}
 	e.supporters[from] = true
 	if len(e.supporters) >= r.majority() {
-		r.observe(e.ballot)
-		r.role, r.election = protocol.Candidate, e
-		r.prepare()
+		r.becomeCandidate()
 	}
+}
+
+func (r *replica) becomeCandidate() {
+	e := r.election
+	r.observe(e.ballot)
+	r.role, r.election = protocol.Candidate, e
+	r.prepare()
 }
 
 // prepare asks all acceptors, including this one, about the indexes whose values it does not know to be chosen.
@@ -97,7 +112,8 @@ func (r *replica) onPromise(from protocol.ID, m Promise) {
 		return
 	}
 	e.promised[from] = true
-	if len(e.promised) >= r.majority() {
+	// Without its own promise, the leader could have old votes after those that it proposes, and would send them too.
+	if len(e.promised) >= r.majority() && e.promised[r.env.Self()] {
 		r.lead()
 	}
 }
@@ -111,9 +127,7 @@ func (r *replica) lead() {
 	}
 	r.role, r.leader, r.election, r.silence = protocol.Leader, r.env.Self(), nil, 0
 	r.match = r.env.Committed()
-	r.leadership = newLeadership(r.match + uint64(len(values)))
-	r.vote(values)
-	for _, to := range r.env.Members() {
-		r.replicate(to, r.env.Committed())
-	}
+	r.leadership = newLeadership(r.env.Members(), r.match, r.match+uint64(len(values)))
+	r.Propose(values)
+	r.heartbeat()
 }

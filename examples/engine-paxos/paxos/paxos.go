@@ -4,7 +4,7 @@
 // Each replica is a proposer, an acceptor and a learner. An index of the log is one instance of Paxos, and its
 // entry is this acceptor's vote: a value, with the ballot as the entry's term. The stored term is the promised ballot.
 //
-// Read paxos.go first, then election.go (phase 1) and replication.go (phase 2).
+// Read paxos.go first, then election.go (phase 1) and replication.go (phase 2). window.go has the flow control.
 package paxos
 
 import (
@@ -20,8 +20,12 @@ var Spec = protocol.Spec{
 	New:      newReplica,
 }
 
-// messageBytes is about the most that one message carries.
-const messageBytes = 256 << 10
+const (
+	// messageBytes is about the most that one message carries.
+	messageBytes = 256 << 10
+	// windowBytes is about the most that is in flight to one follower. Heartbeats wait behind it.
+	windowBytes = 1 << 20
+)
 
 // Reject tells a proposer of a higher ballot.
 type Reject struct{ Ballot uint64 }
@@ -31,7 +35,7 @@ type Snapshot struct{ Ballot uint64 }
 
 // replica has the state that a crash may lose.
 //
-// Invariant: up to "match", each value in the log is chosen, or was accepted in the promised ballot.
+// Invariant: up to "match", each value in the log is chosen, or was accepted in the promised ballot. A leader's log ends there.
 type replica struct {
 	env    protocol.Env
 	ballot uint64

@@ -16,29 +16,33 @@ type Accepted struct {
 	HasGap               bool
 }
 
-// leadership is the state of a leader. Each follower has one Accept with votes on its way at a time.
+// leadership is the state of a leader.
 type leadership struct {
 	// recovered is the last index for which phase 1 has found a vote.
 	recovered uint64
-	// For each member: what it was sent, what it has accepted, and the latest round of reads that it has seen.
-	sent, match, round map[protocol.ID]uint64
-	hasGap             map[protocol.ID]bool
+	// For each member: what it has accepted, the latest round of reads that it has seen, and what it was sent.
+	match, round map[protocol.ID]uint64
+	windows      map[protocol.ID]*window
 	// heard has the followers that have replied since the last check.
 	heard map[protocol.ID]bool
 }
 
-func newLeadership(recovered uint64) *leadership {
-	return &leadership{
-		recovered: recovered, hasGap: map[protocol.ID]bool{}, heard: map[protocol.ID]bool{},
-		sent: map[protocol.ID]uint64{}, match: map[protocol.ID]uint64{}, round: map[protocol.ID]uint64{},
+func newLeadership(members []protocol.ID, chosen, recovered uint64) *leadership {
+	l := &leadership{
+		recovered: recovered, match: map[protocol.ID]uint64{}, round: map[protocol.ID]uint64{},
+		windows: map[protocol.ID]*window{}, heard: map[protocol.ID]bool{},
 	}
+	for _, id := range members {
+		l.windows[id] = &window{sent: chosen}
+	}
+	return l
 }
 
 // Propose implements protocol.Protocol. A stable leader skips phase 1: its promises hold for all later indexes.
 func (r *replica) Propose(values []protocol.Value) {
 	r.vote(values)
 	for _, to := range r.env.Members() {
-		r.replicateIfIdle(to)
+		r.replicate(to)
 	}
 }
 
@@ -52,24 +56,25 @@ func (r *replica) vote(values []protocol.Value) {
 	r.learn()
 }
 
-func (r *replica) replicateIfIdle(to protocol.ID) {
-	if l := r.leadership; l.match[to] >= l.sent[to] && l.match[to] < r.match {
-		r.replicate(to, l.match[to])
+// replicate sends a follower new values. It does not wait for the replies to earlier ones, unless the window is full.
+func (r *replica) replicate(to protocol.ID) {
+	w := r.leadership.windows[to]
+	for to != r.env.Self() && w.sent < r.match && w.hasRoom() {
+		r.sendNext(to, w)
 	}
 }
 
-// replicate sends a follower the values after an index, or a snapshot if they are trimmed.
-func (r *replica) replicate(to protocol.ID, after uint64) {
-	switch l := r.leadership; {
-	case to == r.env.Self():
-	case after < r.env.Trimmed():
-		l.sent[to] = r.env.Trimmed()
+// sendNext sends a follower one batch of values, or a snapshot if they are trimmed.
+func (r *replica) sendNext(to protocol.ID, w *window) {
+	if w.sent < r.env.Trimmed() {
 		r.env.SendSnapshot(to, Snapshot{r.ballot})
-	default:
-		votes := r.env.Entries(after+1, messageBytes)
-		l.sent[to] = after + uint64(len(votes))
-		r.sendAccept(to, after, votes)
+		w.sent = r.env.Trimmed()
+		w.pause()
+		return
 	}
+	votes := r.env.Entries(w.sent+1, messageBytes)
+	r.sendAccept(to, w.sent, votes)
+	w.add(votes)
 }
 
 func (r *replica) sendAccept(to protocol.ID, after uint64, votes []protocol.Entry) {
@@ -79,7 +84,7 @@ func (r *replica) sendAccept(to protocol.ID, after uint64, votes []protocol.Entr
 func (r *replica) heartbeat() {
 	for _, to := range r.env.Members() {
 		if to != r.env.Self() {
-			r.sendAccept(to, r.leadership.sent[to], nil)
+			r.sendAccept(to, r.leadership.windows[to].sent, nil)
 		}
 	}
 }
@@ -105,9 +110,10 @@ func (r *replica) onAccepted(from protocol.ID, m Accepted) {
 		return
 	}
 	l.match[from], l.round[from] = m.Match, max(l.round[from], m.Round)
-	l.hasGap[from], l.heard[from] = m.HasGap, true
+	l.heard[from] = true
+	l.windows[from].acknowledge(m)
 	r.learn()
-	r.replicateIfIdle(from)
+	r.replicate(from)
 }
 
 // learn commits what a majority has accepted, and confirms the reads for which a majority has kept its promise.
@@ -137,11 +143,12 @@ func (r *replica) tickLeader() {
 		r.silence = 0
 		clear(l.heard)
 	}
-	for to, hasGap := range l.hasGap {
-		if hasGap {
-			r.replicate(to, l.match[to])
+	for to, w := range l.windows {
+		if w.hasGap {
+			*w = window{sent: l.match[to]}
+			r.sendNext(to, w)
+			w.pause()
 		}
 	}
-	clear(l.hasGap)
 	r.heartbeat()
 }

@@ -18,7 +18,13 @@ type checks struct {
 
 	log     []commit // by index, from 1
 	indexOf map[string]uint64
-	leaders map[engine.Term]protocol.ID
+	// voided has the index of each command that the kit has made a no-op.
+	voided map[string]uint64
+
+	leaders    map[engine.Term]protocol.ID
+	hasLed     map[protocol.ID]bool
+	newestTerm engine.Term // that has had a leader
+
 	// seen is the highest index that a client has had acknowledged, or has read.
 	seen engine.Position
 
@@ -30,6 +36,7 @@ type checks struct {
 // commit is the first commit at an index.
 type commit struct {
 	value   protocol.Value
+	term    uint64
 	by      protocol.ID
 	isAcked bool
 }
@@ -40,7 +47,10 @@ type pendingRead struct {
 }
 
 func newChecks() checks {
-	return checks{indexOf: map[string]uint64{}, leaders: map[engine.Term]protocol.ID{}, waiting: map[uint64]protocol.ID{}}
+	return checks{
+		indexOf: map[string]uint64{}, voided: map[string]uint64{},
+		leaders: map[engine.Term]protocol.ID{}, hasLed: map[protocol.ID]bool{}, waiting: map[uint64]protocol.ID{},
+	}
 }
 
 func (c *checks) violate(check, format string, args ...any) {
@@ -51,10 +61,13 @@ func (c *checks) violate(check, format string, args ...any) {
 
 func commandName(ref uint64) string { return fmt.Sprintf("c%d", ref) }
 
-func (c *checks) newProposal(at protocol.ID) engine.Proposal {
-	c.commands++
-	c.waiting[c.commands] = at
-	return engine.Proposal{Kind: engine.KindCommand, Data: []byte(commandName(c.commands)), Ref: c.commands}
+func (c *checks) newProposals(at protocol.ID, count int) (batch []engine.Proposal) {
+	for range count {
+		c.commands++
+		c.waiting[c.commands] = at
+		batch = append(batch, engine.Proposal{Kind: engine.KindCommand, Data: []byte(commandName(c.commands)), Ref: c.commands})
+	}
+	return batch
 }
 
 func (c *checks) forgetClientsOf(id protocol.ID) {
@@ -68,13 +81,18 @@ func (w *world) checkStatus(r *replica) {
 	if now.Term < was.Term {
 		w.violate("terms", "%s was in term %d, and is now in term %d", name(r.id), was.Term, now.Term)
 	}
-	if now.Role != protocol.Leader {
+	if now.Role != protocol.Leader || now == was {
 		return
 	}
 	if other := w.leaders[now.Term]; other != protocol.None && other != r.id {
 		w.violate("terms", "%s and %s both lead term %d", name(other), name(r.id), now.Term)
 	}
-	w.leaders[now.Term] = r.id
+	if now.Term > w.newestTerm {
+		w.reached.note(secondElection, w.newestTerm > 0)
+		w.reached.note(leadsAgain, w.hasLed[r.id] && w.leaders[w.newestTerm] != r.id)
+		w.newestTerm = now.Term
+	}
+	w.leaders[now.Term], w.hasLed[r.id] = r.id, true
 }
 
 func (w *world) checkCommitted(r *replica, all []node.Committed) {
@@ -84,11 +102,14 @@ func (w *world) checkCommitted(r *replica, all []node.Committed) {
 		switch {
 		case c.IsSnapshot:
 		case c.Index > uint64(len(w.log)):
-			w.log = append(w.log, commit{value: c.Value, by: r.id})
+			w.log = append(w.log, commit{value: c.Value, term: c.Term, by: r.id})
 			if other := w.indexOf[string(c.Value)]; other != 0 && len(c.Value) > 0 {
 				w.violate("agreement", "%s is committed at index %d, and again at %d", valueName(c.Value), other, c.Index)
 			}
 			w.indexOf[string(c.Value)] = c.Index
+			if c.Kind == 0 && len(c.Value) > 0 {
+				w.voided[valueName(c.Value)] = c.Index
+			}
 		case !bytes.Equal(w.log[c.Index-1].value, c.Value):
 			first := w.log[c.Index-1]
 			text := fmt.Sprintf("%s commits %s at index %d, where %s has committed %s", name(r.id), valueName(c.Value), c.Index, name(first.by), valueName(first.value))
@@ -125,8 +146,10 @@ func (w *world) checkReads(r *replica, results []node.Read) {
 			if floor := r.reads[0].floor; result.Position < floor {
 				w.violate("reads", "%s answers a read at index %d, but a client had seen index %d before that read began", name(r.id), result.Position, floor)
 			}
-			w.seen = max(w.seen, result.Position)
+			r.readAt = max(r.readAt, result.Position)
 			w.readsServed++
 		}
 	}
+	// A confirmed read waits until the state machine has its index, which may not be durable yet.
+	w.seen = max(w.seen, min(r.readAt, engine.Position(r.history.Last())))
 }

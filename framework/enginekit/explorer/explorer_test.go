@@ -35,10 +35,13 @@ type miserly struct{ protocol.Env }
 
 func (miserly) SendSnapshot(protocol.ID, any) {}
 
-// sharedTerms gives all ballots one stored term.
-type sharedTerms struct{ protocol.Env }
+// sharedTerms gives all ballots of a start one stored term.
+type sharedTerms struct {
+	protocol.Env
+	term uint64
+}
 
-func (e sharedTerms) SetState(protocol.State) { e.Env.SetState(protocol.State{Term: 1}) }
+func (e sharedTerms) SetState(protocol.State) { e.Env.SetState(protocol.State{Term: e.term}) }
 
 type broken struct{ protocol.Env }
 
@@ -49,7 +52,7 @@ func TestEachCheckFindsItsBug(t *testing.T) {
 		"agreement": func(e protocol.Env) protocol.Env { return hasty{e} },
 		"reads":     func(e protocol.Env) protocol.Env { return credulous{e} },
 		"progress":  func(e protocol.Env) protocol.Env { return miserly{e} },
-		"terms":     func(e protocol.Env) protocol.Env { return sharedTerms{e} },
+		"terms":     func(e protocol.Env) protocol.Env { return sharedTerms{e, e.State().Term + 1} },
 		"rule":      func(e protocol.Env) protocol.Env { return broken{e} },
 	} {
 		f, err := explorer.Search(paxosIn(wrap), 1, 500)
@@ -63,24 +66,37 @@ func TestEachCheckFindsItsBug(t *testing.T) {
 	}
 }
 
-// unsteady has a bug only in the first run.
+// unsteady has a bug only in the first run with five replicas.
 type unsteady struct {
 	protocol.Env
-	calls *int
+	hasFailed *bool
 }
 
 func (e unsteady) Rand() *rand.Rand {
-	*e.calls++
-	if *e.calls == 10 {
+	if len(e.Members()) == 5 && !*e.hasFailed {
+		*e.hasFailed = true
 		panic("sorry")
 	}
 	return e.Env.Rand()
 }
 
 func TestNondeterminismIsNamed(t *testing.T) {
-	var calls int
-	f, err := explorer.Search(paxosIn(func(e protocol.Env) protocol.Env { return unsteady{e, &calls} }), 1, 1)
+	var hasFailed bool
+	f, err := explorer.Search(paxosIn(func(e protocol.Env) protocol.Env { return unsteady{e, &hasFailed} }), 5, 1)
 	if err != nil || f == nil || !strings.Contains(f.Violation, "does not repeat") {
+		t.Errorf("%v, %v", f, err)
+	}
+}
+
+type reluctant struct{ protocol.Protocol }
+
+func (reluctant) Campaign() {}
+
+func TestCampaignMustWinAtOnce(t *testing.T) {
+	spec := paxos.Spec
+	spec.New = func(env protocol.Env) protocol.Protocol { return reluctant{paxos.Spec.New(env)} }
+	f, err := explorer.Search(spec, 1, 100)
+	if err != nil || f == nil || !strings.Contains(f.Violation, "began to transfer leadership") {
 		t.Errorf("%v, %v", f, err)
 	}
 }

@@ -39,6 +39,7 @@ func (s *shrinker) try(events []event) bool {
 }
 
 func (s *shrinker) shrink() {
+	s.try(slices.DeleteFunc(slices.Clone(s.events), func(e event) bool { return slices.Contains(s.chatter, e.name) }))
 	for before := 0; before != len(s.events); {
 		before = len(s.events)
 		s.removeRuns()
@@ -74,11 +75,17 @@ func (s *shrinker) removePairs() {
 // simplify changes events so that others may become unnecessary.
 func (s *shrinker) simplify() {
 	changes := []func(*event){
+		func(e *event) { e.isBatched = false },
 		func(e *event) { e.isSlow = false },
 		func(e *event) { e.cause = -1 },
 		func(e *event) {
 			if e.action == tick {
 				e.count = timeoutTicks
+			}
+		},
+		func(e *event) {
+			if e.action == propose {
+				e.count = max(1, e.count-1)
 			}
 		},
 	}

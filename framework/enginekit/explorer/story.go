@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit/internal/node"
 	"github.com/diarchy/diarchy/framework/enginekit/protocol"
 	"github.com/diarchy/diarchy/internal/trace/diagram"
@@ -44,6 +45,28 @@ func (s *story) begin(at protocol.ID, text string) {
 		s.events = append(s.events, told{at: at, text: text})
 		s.add(diagram.Note, at, text)
 	}
+}
+
+func (s *story) propose(at protocol.ID, batch []engine.Proposal) {
+	if s == nil {
+		return
+	}
+	text := "gets the command"
+	if len(batch) > 1 {
+		text += "s"
+	}
+	for _, p := range batch {
+		text += " " + string(p.Data)
+	}
+	s.begin(at, text)
+}
+
+func (s *story) handOver(at, to protocol.ID) {
+	if to == protocol.None {
+		s.begin(at, "begins to transfer leadership")
+		return
+	}
+	s.begin(at, "begins to transfer leadership to "+name(to))
 }
 
 // waited gives the current event its text.
@@ -137,7 +160,9 @@ func (s *story) send(m *message) {
 	if i < 0 {
 		i, e.sent = len(e.sent), append(e.sent, []string{m.Name})
 	}
-	e.sent[i] = append(e.sent[i], name(m.To))
+	if !slices.Contains(e.sent[i][1:], name(m.To)) {
+		e.sent[i] = append(e.sent[i], name(m.To))
+	}
 }
 
 func (s *story) receive(m *message, body any) {

@@ -1,16 +1,15 @@
 package explorer
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 
 	"github.com/diarchy/diarchy/framework/enginekit/protocol"
 )
 
 const (
-	walkEvents = 300
+	// walkSteps is the length of a run with three replicas.
+	walkSteps = 300
 	// timeoutTicks is enough for a follower to time out.
 	timeoutTicks = 4 * protocol.ElectionTicks
 	// messagesMax bounds the network. The oldest messages are lost.
@@ -23,188 +22,210 @@ type walker struct {
 	w   *world
 	rng *rand.Rand
 	// The chances of a fault, in percent.
-	timeouts, cuts, snapshots, partitions, loss, reorder, slowDisk int
+	timeouts, cuts, snapshots, partitions, transfers, loss, delay, reorder, slowDisk, slowSnapshots int
+	// isLateForLeaders keeps late messages until their receiver leads.
+	isLateForLeaders bool
 
-	// side has the side of a partition for each replica. Messages between the sides wait, or are lost.
+	// side has the side of a partition for each replica. Messages between the sides wait, are late, or are lost.
 	side []int
-	ids  int
+	// slow is the replica whose writes end only when nothing else can happen, or nil.
+	slow *replica
+	// distant is the replica whose messages are all late, or nil.
+	distant *replica
+	// steps counts down to the end of the faults.
+	steps, ids int
 }
 
-// walk makes a run.
+// walk makes a run. Some runs take random steps, and the others go from leader to leader: see terms.go.
 func walk(s setup) *world {
-	rng := rand.New(rand.NewPCG(s.seed, 0))
-	oneOf := func(choices ...int) int { return choices[rng.IntN(len(choices))] }
-	k := &walker{
-		w: newWorld(s, nil), rng: rng, side: make([]int, s.size()+1),
-		timeouts: oneOf(2, 5, 10), cuts: oneOf(0, 1, 3, 6), snapshots: oneOf(0, 0, 2, 8), partitions: oneOf(0, 2, 4, 8),
-		loss: oneOf(0, 0, 5, 25), reorder: oneOf(0, 10, 50), slowDisk: oneOf(0, 0, 10, 40),
+	k := &walker{w: newWorld(s, nil), rng: rand.New(rand.NewPCG(s.seed, 0)), side: make([]int, s.size()+1), steps: walkSteps * s.size() / 3}
+	k.timeouts, k.cuts, k.snapshots, k.partitions, k.transfers = k.oneOf(2, 5, 10), k.oneOf(0, 1, 3, 6), k.oneOf(0, 0, 2, 8), k.oneOf(0, 2, 4, 8), k.oneOf(0, 0, 5)
+	k.loss, k.delay, k.reorder = k.oneOf(0, 0, 5, 25), k.oneOf(0, 5, 15), k.oneOf(0, 10, 50)
+	k.slowDisk, k.slowSnapshots = k.oneOf(0, 0, 10, 40), k.oneOf(0, 50, 90)
+	k.isLateForLeaders = k.chance(50)
+	isRandom := k.chance(30)
+	for k.goesOn() {
+		if isRandom {
+			k.step()
+		} else {
+			k.term()
+		}
 	}
-	for i := 0; i < walkEvents*s.size()/3 && k.w.violation == nil; i++ {
-		k.step()
-	}
+	k.exploit()
 	k.w.checkProgress()
 	return k.w
 }
 
+func (k *walker) goesOn() bool { return k.steps > 0 && k.w.violation == nil }
+
 func (k *walker) chance(percent int) bool { return k.rng.IntN(100) < percent }
 
-func (k *walker) step() {
+func (k *walker) oneOf(choices ...int) int { return choices[k.rng.IntN(len(choices))] }
+
+func (k *walker) anyOf(replicas []*replica) *replica { return replicas[k.rng.IntN(len(replicas))] }
+
+// do takes a step. A replica's late messages arrive mostly when it changes its role, or begins a write or a read.
+func (k *walker) do(e event) {
+	r := k.w.replicas[e.at-1]
+	was, wasWriting := r.shown, r.needsSync()
+	k.apply(e)
+	hasChanged := r.shown != was && r.shown.Role != protocol.Follower || r.needsSync() && !wasWriting || e.action == read
+	if k.isLateForLeaders && !r.leads() || !k.chance(3) && !(hasChanged && k.chance(50)) {
+		return
+	}
+	for _, m := range slices.Clone(k.w.messages) {
+		if m.isLate && m.To == r.id && k.chance(70) {
+			k.apply(m.delivery())
+		}
+	}
+}
+
+func (k *walker) apply(e event) {
 	w := k.w
+	k.steps--
+	k.ids++
+	e.id, e.isSlow = k.ids, k.chance(k.slowDisk) || w.replicas[e.at-1] == k.slow
+	e.isBatched = e.action == deliver && e.isSlow && k.chance(10)
+	w.apply(e)
+	k.passChatter()
 	if extra := len(w.messages) - messagesMax; extra > 0 {
 		w.messages = slices.Delete(w.messages, 0, extra)
 	}
-	k.ids++
-	r := w.replicas[k.rng.IntN(len(w.replicas))]
-	e := event{id: k.ids, at: r.id, isSlow: k.chance(k.slowDisk)}
+	if len(k.lacking()) >= w.majority() {
+		k.steps = 0 // see exploit
+	}
+}
+
+// passChatter delivers chatter at once, unless a partition loses it. It takes no step, and draws no random number.
+func (k *walker) passChatter() {
+	w := k.w
+	for count := 0; len(w.chatter) > 0 && count < messagesMax && w.violation == nil; count++ {
+		i := slices.IndexFunc(w.messages, w.isChatter)
+		if i < 0 {
+			return
+		}
+		m := w.messages[i]
+		if k.isCut(m) {
+			w.messages = slices.Delete(w.messages, i, i+1)
+			continue
+		}
+		k.ids++
+		e := m.delivery()
+		e.id, e.isSlow, e.isBatched = k.ids, w.replicas[m.To-1].needsSync(), w.replicas[m.To-1].isBatching
+		w.apply(e)
+	}
+}
+
+// step takes a random step.
+func (k *walker) step() {
+	r := k.anyOf(k.w.replicas)
 	switch {
 	case k.chance(k.partitions):
 		k.partition()
-		return
 	case k.chance(k.cuts):
-		e.action, e.keepsWrite = cutPower, k.chance(30)
+		k.crash(r)
 	case k.chance(k.snapshots):
-		e.action, e.count = snapshot, k.rng.IntN(3)/2
+		k.snapshot(r)
 	case k.chance(k.timeouts):
-		e.action, e.count = tick, timeoutTicks
-	case r.writing != nil && k.chance(30):
-		e.action, e.isSlow = sync, false
-	case r.shown.Role == protocol.Leader && k.chance(40):
-		e.action, e.count = []action{propose, propose, read, tick}[k.rng.IntN(4)], 1
+		k.timeOut(r)
+	case r.needsSync() && k.chance(30):
+		k.do(event{action: sync, at: r.id})
+	case r.leads() && k.chance(40):
+		k.request(r)
+	case k.pass():
+	case k.chance(40): // a side without a leader should get one soon
+		k.timeOut(r)
 	default:
-		m := k.pick()
-		switch {
-		case m == nil:
-			e.action, e.count = tick, k.idleTicks()
-		case k.chance(k.loss):
-			m.isLost = true
-			return
-		default:
-			e.action, e.at, e.from, e.name, e.cause = deliver, m.To, m.from, m.Name, m.cause
-		}
+		k.do(event{action: tick, at: r.id, count: 1})
 	}
-	w.apply(e)
 }
 
-// idleTicks lets time pass when no message can be delivered. A side without a leader should get one soon.
-func (k *walker) idleTicks() int {
-	if k.chance(40) {
-		return timeoutTicks
+func (k *walker) crash(r *replica) {
+	if r.leads() && k.chance(10) {
+		k.do(event{action: stall, at: r.id})
+		return
 	}
-	return 1
+	k.do(event{action: cutPower, at: r.id, keepsWrite: k.chance(30)})
+}
+
+func (k *walker) snapshot(r *replica) {
+	k.do(event{action: snapshot, at: r.id, count: k.oneOf(0, 0, 1), behind: k.oneOf(0, 0, 0, 1)})
+}
+
+func (k *walker) timeOut(r *replica) {
+	e := event{action: tick, at: r.id, count: timeoutTicks}
+	if r.leads() && k.chance(10) {
+		e.action = outlast
+	}
+	k.do(e)
+}
+
+// request gives a leader something to do.
+func (k *walker) request(r *replica) {
+	e := event{at: r.id}
+	switch {
+	case k.chance(k.transfers):
+		e.action, e.to = handOver, protocol.ID(k.rng.IntN(k.w.size()+1))
+	case !r.node.TakesProposals() && k.chance(30):
+		e.action = endHandover
+	case k.chance(50):
+		e.action, e.count = propose, k.oneOf(1, 1, 2, 3)
+	case k.chance(50):
+		e.action = read
+	default:
+		e.action, e.count = tick, 1
+	}
+	k.do(e)
 }
 
 // partition heals the network, or splits it anew. A leader is often alone.
 func (k *walker) partition() {
-	for _, m := range k.w.messages {
-		m.isLost = m.isLost || k.side[m.from] != k.side[m.To] && k.chance(70)
-	}
-	clear(k.side)
+	k.steps--
+	k.endPartition()
 	kind := k.rng.IntN(4)
 	for _, r := range k.w.replicas {
-		if kind == 1 && k.chance(40) || kind >= 2 && r.shown.Role == protocol.Leader && k.chance(70) {
+		if kind == 1 && k.chance(40) || kind >= 2 && r.leads() && k.chance(70) {
 			k.side[r.id] = 1
 		}
 	}
 }
 
-// pick returns a message that can be delivered, usually the oldest.
-func (k *walker) pick() (picked *message) {
+// endPartition loses most of the messages between the sides, and makes some late.
+func (k *walker) endPartition() {
+	k.w.messages = slices.DeleteFunc(k.w.messages, func(m *message) bool {
+		if m.isLate || !k.isCut(m) {
+			return false
+		}
+		m.isLate = k.chance(2*k.delay) || m.Snapshot != nil && k.chance(k.slowSnapshots)
+		return !m.isLate && k.chance(85)
+	})
+	clear(k.side)
+}
+
+func (k *walker) isCut(m *message) bool { return k.side[m.from] != k.side[m.To] }
+
+// pass delivers, delays or loses a message, usually the oldest. It returns false if there is none.
+func (k *walker) pass() bool {
+	var picked *message
 	isRandom, count := k.chance(k.reorder), 0
 	for _, m := range k.w.messages {
-		if m.isLost || k.side[m.from] != k.side[m.To] {
+		if m.isLate || k.isCut(m) {
 			continue
 		}
-		if !isRandom {
-			return m
-		}
 		count++
-		if k.rng.IntN(count) == 0 {
+		if count == 1 || isRandom && k.rng.IntN(count) == 0 {
 			picked = m
 		}
 	}
-	return picked
-}
-
-const (
-	progress = "progress"
-	// healTicks is the time in which a group without faults must work again.
-	healTicks = 30 * protocol.ElectionTicks
-	// floodMax is how many messages one tick may cause.
-	floodMax = 10_000
-	// firstHealID is above the ids of the walk.
-	firstHealID = 1 << 20
-)
-
-// checkProgress ends all faults, and loses the messages that are on their way. Time then passes equally for all replicas.
-func (w *world) checkProgress() {
-	if w.violation != nil {
-		return
-	}
-	faults, told := len(w.events), w.story
-	w.messages, w.story = nil, nil
-	w.heal()
-	w.story = told
-	if w.violation != nil && w.violation.check == progress {
-		w.events = w.events[:faults] // a replay heals by itself
-	}
-}
-
-func (w *world) heal() {
-	id := firstHealID
-	do := func(e event) {
-		id++
-		e.id = id
-		w.apply(e)
-	}
-	acked, reads := w.acked, w.readsServed
-	for i := 0; i < healTicks && w.violation == nil; i++ {
-		for _, r := range w.replicas {
-			do(event{action: tick, at: r.id, count: 1})
-			if w.acked == acked && len(w.waiting) == 0 {
-				do(event{action: propose, at: r.id})
-			} else if w.acked > acked && w.readsServed == reads && len(r.reads) == 0 {
-				do(event{action: read, at: r.id})
-			}
-		}
-		for count := 0; len(w.messages) > 0 && w.violation == nil; count++ {
-			m := w.messages[0]
-			if count == floodMax {
-				w.violate(progress, "the replicas send messages without end, although no time passes: now %s from %s to %s\n%s", m.Name, name(m.from), name(m.To), w.describe())
-			}
-			do(event{action: deliver, at: m.To, from: m.from, name: m.Name, cause: m.cause})
-		}
-		if w.lacks(acked, reads) == "" {
-			return
-		}
-	}
-	w.violate(progress, "%d ticks after the last event, without any fault, %s\n%s", healTicks, w.lacks(acked, reads), w.describe())
-}
-
-// lacks says what the group has yet to do, given the counts of results at the end of the faults.
-func (w *world) lacks(acked, reads int) string {
 	switch {
-	case !slices.ContainsFunc(w.replicas, func(r *replica) bool { return r.shown.Role == protocol.Leader }):
-		return "there is no leader"
-	case len(w.waiting) > 0:
-		return "a leader has still not committed a command"
-	case w.acked == acked:
-		return "no command has been committed"
-	case w.readsServed == reads, slices.ContainsFunc(w.replicas, func(r *replica) bool { return len(r.reads) > 0 }):
-		return "a leader has still not confirmed a read"
+	case picked == nil:
+		return false
+	case k.chance(k.loss):
+		k.w.take(picked.delivery())
+	case k.w.replicas[picked.from-1] == k.distant, k.chance(k.delay), picked.Snapshot != nil && k.chance(k.slowSnapshots):
+		picked.isLate = true
+	default:
+		k.do(picked.delivery())
 	}
-	for _, r := range w.replicas {
-		if r.history.Last() < uint64(len(w.log)) {
-			return name(r.id) + " has not caught up"
-		}
-	}
-	return ""
-}
-
-func (w *world) describe() string {
-	var lines []string
-	for _, r := range w.replicas {
-		lines = append(lines, fmt.Sprintf("  %s: %s in term %d, trimmed %d, committed %d, last %d",
-			name(r.id), r.shown.Role, r.shown.Term, r.history.Trimmed(), r.history.Last(), r.node.Last()))
-	}
-	return strings.Join(lines, "\n")
+	return true
 }

@@ -1,6 +1,7 @@
 package explorer
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,15 +16,16 @@ import (
 type setup struct {
 	spec  protocol.Spec
 	codec *codec.Codec
-	seed  uint64
+	// chatter has the names of the messages that followers exchange while nothing happens. See findChatter.
+	chatter []string
+	seed    uint64
 }
 
-func (s setup) size() int {
-	if s.seed%5 == 0 {
-		return 5
-	}
-	return 3
-}
+var sizes = [...]int{5, 3, 3, 3, 4, 5, 3, 3, 2, 3, 5, 3, 3, 1, 5, 3, 3, 4, 3, 5}
+
+func (s setup) size() int { return sizes[s.seed%uint64(len(sizes))] }
+
+func (s setup) majority() int { return s.size()/2 + 1 }
 
 // padding makes the commands of some runs so large that each fills a message. Bugs such as that of figure 8
 // in the Raft paper need a follower that has only a part of the leader's entries.
@@ -34,30 +36,44 @@ func (s setup) padding() int {
 	return 0
 }
 
+// isChatter reports whether a message neither ends a wait nor takes a step of the walk.
+// Some runs treat chatter like all other messages, because a bug may depend on its order.
+func (s setup) isChatter(m *message) bool {
+	return s.seed%7 != 0 && m.Snapshot == nil && m.Values == 0 && slices.Contains(s.chatter, m.Name)
+}
+
+// An action is one of the things that package runner does with a replica.
 type action uint8
 
 const (
 	deliver action = iota
-	tick           // until the replica sends something, or event.count ticks have passed
-	propose
+	tick           // until the replica writes or sends more than chatter, or event.count ticks have passed
+	outlast        // like tick, but a leader's messages do not end the wait
+	propose        // event.count commands, or one
 	read
-	sync
+	sync     // finish a write
+	stall    // the disk hangs for so long that the replica gives up on its clients
 	cutPower // and restart at once: a replica that is down looks like one whose messages are lost
-	snapshot // and keep event.count entries before it
+	snapshot // event.behind entries before the last that is committed, and keep event.count entries before it
+	handOver // to event.to
+	endHandover
 )
 
 // An event is one step of a run. It still makes sense if earlier events are removed, or else it does nothing.
 type event struct {
-	id     int
-	action action
-	at     protocol.ID
-	count  int
-	// A delivery takes the message with this sender and name that was sent in the event "cause". If there is none, it takes the newest.
-	from  protocol.ID
-	name  string
-	cause int
-	// isSlow leaves the replica's write unfinished. Otherwise an event ends with a sync, if one is due.
+	id            int
+	action        action
+	at, to        protocol.ID
+	count, behind int
+	// A delivery takes the message with this sender, name, cause and place. If there is none, it takes
+	// the first with this cause, or else the newest.
+	from         protocol.ID
+	name         string
+	cause, place int
+	// isSlow leaves the replica's next write unfinished. Otherwise an event ends with all syncs that are due.
 	isSlow bool
+	// isBatched does not even begin that write, so the replica's next event shares it.
+	isBatched bool
 	// keepsWrite lets an unfinished write survive a power cut.
 	keepsWrite bool
 }
@@ -65,12 +81,19 @@ type event struct {
 // A message is on its way.
 type message struct {
 	node.Packet
-	from  protocol.ID
-	cause int
+	from protocol.ID
+	// cause is the event that has sent the message, and place counts that event's messages.
+	cause, place int
+	// term is the receiver's at that time.
+	term engine.Term
 	// step is the message's place in the diagram, if there is one.
 	step int
-	// isLost is only for the walk: a replay does not deliver the message anyway.
-	isLost bool
+	// isLate is only for the walk, which keeps the message for a bad moment.
+	isLate bool
+}
+
+func (m *message) delivery() event {
+	return event{action: deliver, at: m.To, from: m.from, name: m.Name, cause: m.cause, place: m.place}
 }
 
 type replica struct {
@@ -79,10 +102,18 @@ type replica struct {
 	history node.History
 	disk    node.Stored
 	writing *node.Record
-	starts  uint64
-	shown   node.Status
-	reads   []pendingRead
+	// isBatching is set while the output of its last event has not been collected.
+	isBatching bool
+	starts     uint64
+	shown      node.Status
+	reads      []pendingRead
+	// readAt is the highest index of a read that it has confirmed since its start.
+	readAt engine.Position
 }
+
+func (r *replica) leads() bool { return r.shown.Role == protocol.Leader }
+
+func (r *replica) needsSync() bool { return r.writing != nil || r.isBatching }
 
 // world is a group with its network and clients.
 type world struct {
@@ -91,9 +122,11 @@ type world struct {
 	replicas []*replica
 	messages []*message // oldest first
 	events   []event    // those that did something
-	now      int        // the id of the current event
+	// now is the id of the current event, which has sent so many messages.
+	now, sent int
 	checks
-	story *story // nil unless the run is to be told
+	reached reached
+	story   *story // nil unless the run is to be told
 }
 
 func newWorld(s setup, told *story) *world {
@@ -121,7 +154,7 @@ func (w *world) start(r *replica) {
 		w.violate("durability", "%s cannot start: %v", name(r.id), err)
 		return
 	}
-	r.node, r.history, r.writing, r.reads = n, node.History{}, nil, nil
+	r.node, r.history, r.writing, r.reads, r.readAt = n, node.History{}, nil, nil, 0
 	w.collect(r)
 }
 
@@ -131,11 +164,16 @@ func (w *world) apply(e event) bool {
 		return false
 	}
 	r := w.replicas[e.at-1]
-	w.now = e.id
+	w.now, w.sent = e.id, 0
 	if !w.begin(r, e) {
 		return false
 	}
 	w.events = append(w.events, e)
+	if e.isBatched {
+		r.isBatching = true
+		w.story.note(r.id, "handles its next event before it writes or sends")
+		return true
+	}
 	w.collect(r)
 	if !e.isSlow {
 		w.finishWrites(r)
@@ -150,17 +188,23 @@ func (w *world) begin(r *replica, e event) bool {
 	switch {
 	case e.action == deliver:
 		return w.deliver(r, e)
-	case e.action == tick:
-		w.tick(r, e.count)
-	case e.action == propose && leads:
-		p := w.newProposal(r.id)
-		w.story.begin(r.id, "gets the command "+string(p.Data))
-		r.node.Propose([]engine.Proposal{p})
+	case e.action == tick, e.action == outlast && leads:
+		w.tick(r, e)
+	case e.action == propose && r.node.TakesProposals():
+		batch := w.newProposals(r.id, max(1, e.count))
+		w.story.propose(r.id, batch)
+		r.node.Propose(batch)
 	case e.action == read && leads:
 		w.story.begin(r.id, "gets a read")
 		r.reads = append(r.reads, pendingRead{round: r.node.Read(), floor: w.seen})
-	case e.action == sync && r.writing != nil:
-		w.story.begin(r.id, "finishes its write")
+	case e.action == sync && r.needsSync():
+		w.story.begin(r.id, "finishes a write")
+		r.finishWrite()
+	case e.action == stall && leads:
+		w.story.begin(r.id, "is suspended for a while, because its disk hangs")
+		r.node.Suspend(true)
+		w.collect(r)
+		r.node.Suspend(false)
 	case e.action == cutPower:
 		if r.writing != nil && e.keepsWrite {
 			r.disk.Records = append(r.disk.Records, *r.writing)
@@ -168,53 +212,80 @@ func (w *world) begin(r *replica, e event) bool {
 		w.story.cutPower(r.id, r.writing != nil && !e.keepsWrite)
 		w.forgetClientsOf(r.id)
 		w.start(r)
-	case e.action == snapshot && r.history.Last() > r.history.Snapshot.Index:
-		s := r.history.Describe(r.history.Last())
+	case e.action == snapshot && r.history.Last() > r.history.Snapshot.Index+uint64(e.behind):
+		s := r.history.Describe(r.history.Last() - uint64(e.behind))
 		r.store(s)
 		r.history.Trim(s, node.Keep{Entries: e.count, Bytes: 1 << 20})
 		r.node.Trim(s, r.history.Trimmed())
 		w.story.begin(r.id, fmt.Sprintf("takes a snapshot at index %d, and trims its log up to %d", s.Index, r.history.Trimmed()))
+	case e.action == handOver && leads && e.to != r.id && r.node.CanCampaign():
+		w.story.handOver(r.id, e.to)
+		r.node.BeginHandover(e.to)
+	case e.action == endHandover && r.node.EndHandover():
+		w.story.begin(r.id, "gives up the transfer")
 	default:
 		return false
 	}
 	return true
 }
 
-func (w *world) tick(r *replica, most int) {
+// tick lets a replica wait. Only the messages of its last tick arrive.
+func (w *world) tick(r *replica, e event) {
 	w.story.begin(r.id, "")
 	before, ticks := len(w.messages), 0
-	for ; ticks < most && len(w.messages) == before && r.node.Err() == nil; ticks++ {
+	for isOver := false; !isOver && ticks < e.count && w.violation == nil; ticks++ {
+		w.messages = w.messages[:before]
 		wasWriting := r.node.IsWriting()
 		r.node.Tick()
 		w.collect(r)
-		if !wasWriting && r.node.IsWriting() {
-			ticks++
-			break
+		switch {
+		case !wasWriting && r.node.IsWriting():
+			isOver = true
+		case e.action == outlast:
+			isOver = !r.leads()
+		default:
+			isOver = slices.ContainsFunc(w.messages[before:], func(m *message) bool { return !w.isChatter(m) })
 		}
 	}
 	w.story.waited(ticks)
 }
 
-func (w *world) deliver(r *replica, e event) bool {
+// take removes the message of a delivery from the network. It returns nil if there is none.
+func (w *world) take(e event) *message {
 	found := -1
 	for i, m := range w.messages {
-		if m.To == e.at && m.from == e.from && m.Name == e.name {
+		if m.To != e.at || m.from != e.from || m.Name != e.name {
+			continue
+		}
+		if found < 0 || w.messages[found].cause != e.cause || m.cause == e.cause && m.place == e.place {
 			found = i
-			if m.cause == e.cause {
-				break
-			}
 		}
 	}
 	if found < 0 {
-		return false
+		return nil
 	}
 	m := w.messages[found]
 	w.messages = slices.Delete(w.messages, found, found+1)
+	return m
+}
+
+func (w *world) deliver(r *replica, e event) bool {
+	m := w.take(e)
+	if m == nil {
+		return false
+	}
 	decoded, err := node.Decode(w.codec, m.from, m.Data)
 	if err != nil {
 		panic(err) // the kit has encoded it
 	}
+	if m.Snapshot != nil && r.needsSync() { // see node.Node.StepSnapshot
+		w.story.begin(r.id, "finishes its writes")
+		w.collect(r)
+		w.finishWrites(r)
+	}
 	w.story.receive(m, decoded.Body)
+	w.reached.delivery(m.Name)
+	w.reached.note(lateMessage, r.shown.Term > m.term && r.shown.Role != protocol.Follower)
 	if m.Snapshot == nil {
 		r.node.Step(decoded)
 		return true
@@ -224,8 +295,20 @@ func (w *world) deliver(r *replica, e event) bool {
 	if s.Index > r.history.Last() {
 		r.store(s)
 	}
+	trimmed, conflicts := r.node.Trimmed(), r.node.Last() >= s.Index && !w.holds(r, s.Index)
 	r.node.StepSnapshot(decoded, s)
+	w.reached.note(install, r.node.Trimmed() > trimmed)
+	w.reached.note(installOverConflict, r.node.Trimmed() > trimmed && conflicts)
 	return true
+}
+
+// holds reports whether a replica seems to have the committed entry at an index. No check depends on it.
+func (w *world) holds(r *replica, index uint64) bool {
+	if index <= r.node.Trimmed() || index > uint64(len(w.log)) {
+		return true
+	}
+	has, want := r.node.At(index), &w.log[index-1]
+	return bytes.Equal(has.Value, want.value) && (len(want.value) > 0 || has.Term >= want.term)
 }
 
 // store adds a snapshot to the disk, in place of one with the same index.
@@ -235,16 +318,22 @@ func (r *replica) store(s node.Snapshot) {
 	slices.SortFunc(r.disk.Snapshots, func(a, b node.Snapshot) int { return int(a.Index) - int(b.Index) })
 }
 
+func (r *replica) finishWrite() {
+	if r.writing != nil {
+		r.disk.Records, r.writing = append(r.disk.Records, *r.writing), nil
+		r.node.Synced()
+	}
+}
+
 // writesMax ends a replica that writes again after each sync.
 const writesMax = 1000
 
 func (w *world) finishWrites(r *replica) {
 	for i := 0; r.writing != nil && w.violation == nil; i++ {
 		if i == writesMax {
-			w.violate("progress", "%s writes without end", name(r.id))
+			w.violate(progress, "%s writes without end", name(r.id))
 		}
-		r.disk.Records, r.writing = append(r.disk.Records, *r.writing), nil
-		r.node.Synced()
+		r.finishWrite()
 		w.collect(r)
 	}
 }
@@ -255,6 +344,7 @@ func (w *world) collect(r *replica) {
 		return
 	}
 	out := r.node.Take()
+	r.isBatching = false
 	if out.Record != nil {
 		r.writing = out.Record
 		w.story.write(out.Record)
@@ -265,7 +355,8 @@ func (w *world) collect(r *replica) {
 	}
 	w.checkStatus(r)
 	for _, p := range out.Packets {
-		m := &message{Packet: p, from: r.id, cause: w.now}
+		m := &message{Packet: p, from: r.id, cause: w.now, place: w.sent, term: w.replicas[p.To-1].shown.Term}
+		w.sent++
 		w.messages = append(w.messages, m)
 		w.story.send(m)
 	}

@@ -10,7 +10,9 @@
 // A protocol must be deterministic. It has no goroutines, no clock but Tick, and no randomness but
 // [Env.Rand]. It may range over a map to send messages, since the kit sorts them by receiver.
 //
-// A group keeps its first members, all of them vote, and only an election changes its leader.
+// The kit is for protocols with one leader and one log, such as Raft, Multi-Paxos and Viewstamped Replication. It does not fit
+// those in which several replicas take commands at once, such as Mencius or EPaxos: it makes a command a no-op if the log
+// has one of a later term before it. The members of a protocol never change, and all of them vote.
 //
 // Read [Protocol] first, then [Env]. docs/engines/tutorial.md builds examples/engine-paxos with them.
 package protocol
@@ -23,12 +25,14 @@ type Spec struct {
 	// It is stored with each replica, so that no other protocol opens its files.
 	Name string
 	// Messages has one value of each type of message. A message is a struct whose fields are all exported. They
-	// may be booleans, integers, strings, and slices or structs of these, such as [Entry].
+	// may be booleans, integers, strings, and slices or structs of these, such as [Entry]. It may be empty
+	// if the protocol sends nothing, as one that is only for groups of one member.
 	//
 	// A type's name and fields identify it on the wire. A replica drops messages of a type that its build
 	// lacks, so a rolling upgrade can add a type, but not change one.
 	Messages []any
 	// New is called at each start of a replica. It reads what has survived from env. It may write and send.
+	// The kit may also call it for a replica that it discards, to see whether the result is a [Campaigner].
 	New func(env Env) Protocol
 }
 
@@ -45,6 +49,7 @@ type Protocol interface {
 
 	// StepSnapshot is Step for a message of [Env.SendSnapshot]. Pass the snapshot to [Env.Install], unless the message is outdated.
 	// If s.Index is not above [Env.Committed], the replica needs no snapshot, but the sender may still need a reply.
+	// It is called only when all earlier writes are durable, and all messages to [Env.Self] have arrived.
 	StepSnapshot(from ID, m any, s Snapshot)
 
 	// Propose is called only on a leader. It must put each value into the log once, in this order. As long as the
@@ -58,6 +63,17 @@ type Protocol interface {
 
 	// Status is called after each of the other methods. It must not write or send.
 	Status() Status
+}
+
+// A Campaigner is a Protocol whose leadership can be transferred. Without it, only a timeout changes the leader.
+//
+// The kit does the leader's part. It holds proposals back, waits until [Status.Match] shows that the successor
+// has the whole log, and then asks that replica to campaign.
+type Campaigner interface {
+	// Campaign begins an election at once. The other members must take part although they have a leader, so skip any pre-vote.
+	// It is called on a replica that does not lead, and whose term is still that of the leader. The request
+	// may be late or repeated, so safety must not depend on it.
+	Campaign()
 }
 
 // ElectionTicks is the number of ticks in the node's election timeout, which is 500 ms by default.

@@ -42,6 +42,11 @@ type loop struct {
 	ticked  time.Time
 	trimmed uint64 // the index of the snapshot up to which the node has trimmed
 
+	// offered is a snapshot that waits for the end of the writes. Ticks, proposals and later arrivals wait too, so that they do end.
+	offered *arrival
+	// handover is the last value of r.handover that the node has been told.
+	handover *handover
+
 	rounds    []round
 	proposals []engine.Proposal
 	entries   []engine.Entry
@@ -70,7 +75,7 @@ func (l *loop) run() {
 	defer ticker.Stop()
 	for l.n.Err() == nil {
 		arrived := l.r.arrived
-		if l.n.Backlog() > backlogBytesMax && l.diskWarning == "" {
+		if l.offered != nil || l.n.Backlog() > backlogBytesMax && l.diskWarning == "" {
 			arrived = nil
 		}
 		select {
@@ -79,13 +84,18 @@ func (l *loop) run() {
 		case <-l.r.wakeUp:
 		case a := <-arrived:
 			l.step(a)
-			for range len(arrived) { // their writes share a sync
+			for count := len(arrived); count > 0 && l.offered == nil; count-- { // their writes share a sync
 				l.step(<-arrived)
 			}
 		case <-ticker.C:
 			l.tick()
 		}
 		l.checkDisk()
+		if a := l.offered; a != nil {
+			l.offered = nil
+			l.step(*a)
+		}
+		l.followHandover()
 		l.takeRequests()
 		l.act()
 	}
@@ -97,7 +107,7 @@ func (l *loop) run() {
 func (l *loop) tick() {
 	pause := 3 * min(l.syncs[0], l.syncs[1], l.r.conf.StallAfter) / protocol.ElectionTicks
 	isEarly := pause > l.r.tick && time.Since(l.ticked) < pause && time.Since(l.began) < slowDiskMemory
-	if l.diskWarning == "" && !isEarly {
+	if l.diskWarning == "" && !isEarly && l.offered == nil {
 		l.ticked = time.Now()
 		l.n.Tick()
 	}
@@ -106,6 +116,9 @@ func (l *loop) tick() {
 func (l *loop) step(a arrival) {
 	switch {
 	case l.diskWarning != "":
+		return
+	case a.snapshot != nil && l.n.IsWriting():
+		l.offered = new(a)
 		return
 	case a.snapshot != nil:
 		l.n.StepSnapshot(a.Message, *a.snapshot)
@@ -147,7 +160,7 @@ func (l *loop) takeRequests() {
 			l.rounds = append(l.rounds, round{l.n.Read(), reads})
 		}
 	}
-	if !l.leads() || l.ticket != 0 {
+	if !l.leads() || !l.n.TakesProposals() || l.ticket != 0 || l.offered != nil {
 		return
 	}
 	l.proposals = l.r.Inbox.Take(l.proposals, func(waiting []engine.Proposal) (count int) {

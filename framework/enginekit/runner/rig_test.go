@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/examples/engine-paxos/paxos"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/enginekit/protocol"
 	"github.com/diarchy/diarchy/framework/enginekit/runner"
 	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
@@ -92,6 +93,15 @@ func (g *group) start(m *member) error {
 }
 
 func (g *group) stop(m *member) { g.must(m.Close(context.Background())) }
+
+// restartWith restarts all members with a changed Paxos, which may have more messages.
+func (g *group) restartWith(build func(protocol.Env) protocol.Protocol, messages ...any) {
+	g.driver = runner.Driver(protocol.Spec{Name: paxos.Spec.Name, Messages: slices.Concat(paxos.Spec.Messages, messages), New: build})
+	for _, m := range g.members {
+		g.stop(m)
+		g.must(g.start(m))
+	}
+}
 
 func (g *group) until(what string, isDone func() bool) {
 	g.t.Helper()

@@ -9,10 +9,11 @@
 // It provides the loop, batching, connections, a checksummed log, snapshots and their transfer, trimming, the outcomes
 // of proposals, status, metrics and the trace. A replica whose disk hangs or is full is silent until the disk works again.
 //
-// The engine is partial: it has engine.Features.FixedMembers and NoTransfer. It has no options and no memory mode, and
-// repairs no files. It keeps the log since its newest snapshot in memory too.
+// The engine is partial: it has engine.Features.FixedMembers, and NoTransfer unless the protocol is a protocol.Campaigner.
+// It has no options and no memory mode, and repairs no files.
+// It keeps the log since its newest snapshot in memory too.
 //
-// Read runner.go first, then loop.go. links.go carries messages, and transfer.go snapshots.
+// Read runner.go first, then loop.go. links.go carries messages, and transfer.go snapshots. handover.go transfers leadership.
 package runner
 
 import (
@@ -37,8 +38,6 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-var features = engine.Features{DiskFaults: true, CopiesData: true, FixedMembers: true, NoTransfer: true}
-
 const (
 	defaultElection   = 500 * time.Millisecond
 	defaultStallAfter = 2 * time.Second
@@ -53,6 +52,7 @@ var keepBeforeSnapshot = node.Keep{Entries: 4096, Bytes: 16 << 20}
 // Driver returns the engine for a protocol. If the Spec is invalid, the driver's Check and New say why.
 func Driver(spec protocol.Spec) engine.Driver {
 	messages, invalid := node.Check(spec)
+	features := engine.Features{DiskFaults: true, CopiesData: true, FixedMembers: true, NoTransfer: invalid != nil || !node.CanCampaign(spec, messages)}
 	check := func(durability string, options map[string]string) error {
 		switch {
 		case invalid != nil:
@@ -69,7 +69,7 @@ func Driver(spec protocol.Spec) engine.Driver {
 			if err := check(c.Durability, c.Options); err != nil {
 				return nil, err
 			}
-			r, err := start(c, spec, messages)
+			r, err := start(c, spec, messages, features)
 			if err != nil {
 				return nil, fmt.Errorf("engine %s: %w", spec.Name, err)
 			}
@@ -87,6 +87,7 @@ type replica struct {
 	*enginekit.Reads
 
 	conf       engine.Config
+	features   engine.Features
 	codec      *codec.Codec
 	tick       time.Duration
 	store      *store.Store
@@ -100,17 +101,19 @@ type replica struct {
 	running sync.WaitGroup
 	// isSuspended is set while the disk hangs or is full.
 	isSuspended atomic.Bool
+	// handover is set during a call of Transfer.
+	handover atomic.Pointer[handover]
 
 	mu      sync.Mutex
 	status  engine.Status // without the positions that "history" has
 	history node.History
 }
 
-func start(c engine.Config, spec protocol.Spec, messages *codec.Codec) (*replica, error) {
+func start(c engine.Config, spec protocol.Spec, messages *codec.Codec, features engine.Features) (*replica, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.EntryBytesMax, c.StallAfter = cmp.Or(c.EntryBytesMax, defaultEntryBytes), cmp.Or(c.StallAfter, defaultStallAfter)
 	r := &replica{
-		conf: c, codec: messages, tick: max(time.Millisecond, cmp.Or(max(c.Heartbeat, c.Election), defaultElection)/protocol.ElectionTicks),
+		conf: c, features: features, codec: messages, tick: max(time.Millisecond, cmp.Or(max(c.Heartbeat, c.Election), defaultElection)/protocol.ElectionTicks),
 		unregister: func() {}, started: make(chan struct{}), wakeUp: make(chan struct{}, 1), arrived: make(chan arrival, arrivalsMax),
 	}
 	r.Lifecycle = enginekit.NewLifecycle(spec.Name, c.Logger, r.end)
@@ -193,19 +196,14 @@ func (r *replica) Status() engine.Status {
 }
 
 // Features implements engine.Engine.
-func (r *replica) Features() engine.Features { return features }
+func (r *replica) Features() engine.Features { return r.features }
 
 // CheckFiles implements engine.FileChecker.
 func (r *replica) CheckFiles() error { return r.store.CheckFiles() }
 
 // Change implements engine.Engine.
 func (r *replica) Change(context.Context, engine.Change, uint64) error {
-	return cmp.Or(r.CheckRunning(), features.CheckChange())
-}
-
-// Transfer implements engine.Engine.
-func (r *replica) Transfer(context.Context, engine.NodeID) error {
-	return cmp.Or(r.CheckRunning(), features.CheckTransfer())
+	return cmp.Or(r.CheckRunning(), r.features.CheckChange())
 }
 
 // Entries implements engine.Engine.

@@ -3,6 +3,7 @@ package runner_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"io/fs"
 	"runtime"
@@ -15,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit/protocol"
 	"github.com/diarchy/diarchy/framework/enginekit/runner"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -178,18 +180,72 @@ func (panicking) Propose([]protocol.Value) { panic("sorry") }
 
 func TestPanicStopsTheReplicaAndAnswersItsClients(t *testing.T) {
 	withGroup(t, untuned, func(g *group) {
-		spec := paxos.Spec
-		spec.New = func(env protocol.Env) protocol.Protocol { return panicking{paxos.Spec.New(env)} }
-		g.driver = runner.Driver(spec)
-		for _, m := range g.members {
-			g.stop(m)
-			g.must(g.start(m))
-		}
+		g.restartWith(func(env protocol.Env) protocol.Protocol { return panicking{paxos.Spec.New(env)} })
 		l := g.with(engine.RoleLeader)
 		l.Propose([]engine.Proposal{{Kind: engine.KindCommand}})
 		<-l.resolved
 		if s := l.Status(); l.failed.Load() != 1 || s.Role != engine.RoleStopped || s.Err == nil || !strings.Contains(s.Err.Error(), "panics: sorry (at runner_test.go:") {
 			g.t.Errorf("status %+v", s)
+		}
+	})
+}
+
+// Durable is a message of a replica to itself.
+type Durable struct{}
+
+// scribbling writes after each message from another member.
+type scribbling struct {
+	protocol.Protocol
+	env     protocol.Env
+	waiting int
+}
+
+func (s *scribbling) Step(from protocol.ID, m any) {
+	if m == any(Durable{}) {
+		s.waiting--
+		return
+	}
+	s.Protocol.Step(from, m)
+	state := s.env.State()
+	state.Vote++
+	s.env.SetState(state)
+	s.env.Send(s.env.Self(), Durable{})
+	s.waiting++
+}
+
+func (s *scribbling) StepSnapshot(from protocol.ID, m any, snapshot protocol.Snapshot) {
+	if s.waiting > 0 {
+		panic("a snapshot has overtaken a message to the replica itself")
+	}
+	s.Protocol.StepSnapshot(from, m, snapshot)
+}
+
+func TestSnapshotWaitsForEarlierWrites(t *testing.T) {
+	withGroup(t, func(c *engine.Config) { c.DiskFaults = engine.NewDiskFaults() }, func(g *group) {
+		g.restartWith(func(env protocol.Env) protocol.Protocol { return &scribbling{Protocol: paxos.Spec.New(env), env: env} }, Durable{})
+		f := g.leaveBehind()
+		f.conf.DiskFaults.Set(engine.DiskFault{Slow: 100 * time.Millisecond})
+		defer f.conf.DiskFaults.Set(engine.DiskFault{})
+		g.until("it has the snapshot, or stops", func() bool { return f.through.Load() == 5000 || f.Status().Err != nil })
+		g.must(f.Status().Err)
+	})
+}
+
+func TestTransferNeedsCampaignAndItsLevel(t *testing.T) {
+	var at atomic.Int64
+	at.Store(level.KitHandover - 1)
+	withGroup(t, func(c *engine.Config) {
+		c.Level, c.ClusterLevel = level.KitHandover-1, func() int { return int(at.Load()) }
+	}, func(g *group) {
+		transfer := func() error { return g.with(engine.RoleLeader).Transfer(context.Background(), "") }
+		if err := transfer(); !errors.Is(err, engine.ErrUnsupported) {
+			g.t.Errorf("below the level: %v", err)
+		}
+		at.Store(level.KitHandover)
+		g.must(transfer())
+		g.restartWith(func(env protocol.Env) protocol.Protocol { return struct{ protocol.Protocol }{paxos.Spec.New(env)} })
+		if err := transfer(); !errors.Is(err, engine.ErrUnsupported) || !g.driver.Features.NoTransfer {
+			g.t.Errorf("without Campaign: %v, %+v", err, g.driver.Features)
 		}
 	})
 }

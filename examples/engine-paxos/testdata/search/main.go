@@ -3,6 +3,7 @@ package main
 
 import (
 	"encoding/json"
+	"flag"
 	"log"
 	"os"
 
@@ -11,7 +12,9 @@ import (
 )
 
 func main() {
-	f, err := explorer.Search(paxos.Spec, 1, 3000)
+	runs := flag.Int("runs", 0, "the number of runs")
+	flag.Parse()
+	f, err := explorer.Search(paxos.Spec, 1, *runs)
 	if err == nil {
 		err = json.NewEncoder(os.Stdout).Encode(f)
 	}

@@ -54,7 +54,7 @@ func (c *Committed) Entry() engine.Entry {
 	return engine.Entry{Position: engine.Position(c.Index), Term: c.HostTerm, Kind: c.Kind, Data: DataOf(c.Value)}
 }
 
-// Propose passes proposals on. It copies their data. Status must show a leader.
+// Propose passes proposals on. It copies their data. TakesProposals must be true.
 func (n *Node) Propose(batch []engine.Proposal) {
 	c := &n.clients
 	values := make([]protocol.Value, len(batch))

@@ -3,7 +3,7 @@
 // so packages runner and explorer run the same code. A Node is for one goroutine.
 //
 // Read node.go first, then env.go and writes.go. clients.go has the proposals and reads, record.go the
-// format on disk, and history.go the committed entries that the host may read again.
+// format on disk, history.go the committed entries that the host may read again, and handover.go leadership transfer.
 package node
 
 import (
@@ -26,7 +26,7 @@ func Check(spec protocol.Spec) (*codec.Codec, error) {
 	if spec.New == nil {
 		return nil, fmt.Errorf("protocol %s: Spec.New is nil", spec.Name)
 	}
-	c, err := codec.New(spec.Messages)
+	c, err := codec.New(append(slices.Clip(spec.Messages), KitHandover{}))
 	if err != nil {
 		return nil, fmt.Errorf("protocol %s: %w", spec.Name, err)
 	}
@@ -100,6 +100,7 @@ type Node struct {
 	shown     Status
 	suspended bool
 	clients   clients
+	handover  *handover
 	out       Output
 }
 
@@ -135,6 +136,12 @@ func (n *Node) Status() Status { return n.shown }
 // Last returns the index of the last entry.
 func (n *Node) Last() uint64 { return n.log.last() }
 
+// Trimmed returns the index up to which the log is discarded.
+func (n *Node) Trimmed() uint64 { return n.log.trimmed }
+
+// At returns the entry at an index above Trimmed, or the zero Entry.
+func (n *Node) At(index uint64) protocol.Entry { return n.log.at(index) }
+
 // Match returns how much of a leader's log another member has.
 func (n *Node) Match(id protocol.ID) uint64 { return n.reported.Match[id] }
 
@@ -147,6 +154,9 @@ func (n *Node) Tick() {
 			return
 		}
 	}
+	if n.handover != nil {
+		n.handover.hasAsked = false
+	}
 	purpose := engine.PurposeElection
 	if n.reported.Role == protocol.Leader {
 		purpose = engine.PurposeHeartbeat
@@ -157,10 +167,16 @@ func (n *Node) Tick() {
 // Step passes a message on.
 func (n *Node) Step(m Message) {
 	n.traceReceived(m)
+	if request, ok := m.Body.(KitHandover); ok {
+		n.run(m.purpose, func() { n.onHandover(request) })
+		return
+	}
+	n.handover.hear(m.From)
 	n.run(m.purpose, func() { n.protocol.Step(m.From, m.Body) })
 }
 
 // StepSnapshot passes on a message with a snapshot. That is durable and marked as received, unless an Output has committed as much.
+// IsWriting must be false, so that an install never comes between a message to the replica itself and the answer to it.
 func (n *Node) StepSnapshot(m Message, s Snapshot) {
 	n.traceReceived(m)
 	n.run("", func() {
@@ -230,6 +246,7 @@ func (n *Node) endCall(purpose engine.TracePurpose) {
 	n.hold(purpose)
 	n.announce()
 	n.show()
+	n.askSuccessor()
 }
 
 // show updates the Status. A role counts only when its term is durable.
@@ -246,6 +263,7 @@ func (n *Node) show() {
 	was := n.shown
 	n.shown = now
 	if was.Role == protocol.Leader && (now.Role != was.Role || now.Term != was.Term) {
+		n.handover = nil
 		n.Abandon(engine.ErrNotLeader)
 	}
 	if now.Role != was.Role || now.Term != was.Term {

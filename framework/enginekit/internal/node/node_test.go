@@ -16,14 +16,16 @@ type ping struct{ N int }
 
 // puppet is a protocol that a test moves, with a disk.
 type puppet struct {
-	t        testing.TB
-	n        *Node
-	env      protocol.Env
-	role     engine.Role
-	next     func()
-	ticks    int
-	proposed []protocol.Value
-	got      []any
+	t         testing.TB
+	n         *Node
+	env       protocol.Env
+	role      engine.Role
+	next      func()
+	ticks     int
+	proposed  []protocol.Value
+	got       []any
+	match     map[protocol.ID]uint64
+	campaigns int
 
 	disk    Stored
 	writing *Record
@@ -34,10 +36,11 @@ func (p *puppet) Step(_ protocol.ID, m any)                              { p.got
 func (p *puppet) StepSnapshot(_ protocol.ID, _ any, _ protocol.Snapshot) { p.next() }
 func (p *puppet) Propose(values []protocol.Value)                        { p.proposed = append(p.proposed, values...) }
 func (p *puppet) Read(uint64)                                            {}
-func (p *puppet) Status() protocol.Status                                { return protocol.Status{Role: p.role} }
+func (p *puppet) Status() protocol.Status                                { return protocol.Status{Role: p.role, Match: p.match} }
+func (p *puppet) Campaign()                                              { p.campaigns++ }
 
 func open(t testing.TB, disk Stored) (*puppet, error) {
-	messages, err := codec.New([]any{ping{}})
+	messages, err := codec.New([]any{ping{}, KitHandover{}})
 	if err != nil {
 		t.Fatal(err)
 	}
