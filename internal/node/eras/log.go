@@ -168,11 +168,11 @@ func (l *Log) ReadsAtFollowers() bool {
 }
 
 // Read is engine.AsyncReader or engine.FollowerReader, for any engine. Only an engine that is neither heeds ctx.
-// A position at a follower may be unsettled: see WatchSeal.
+// A follower must also use WatchSeal.
 func (l *Log) Read(ctx context.Context, atFollower bool, done func(engine.Position, error)) {
 	e := l.row.Load().now
 	answer := func(at engine.Position, err error) {
-		if err != nil || e.isSettled(at) || atFollower && e.sealed() == 0 {
+		if err != nil || e.isSettled(at) {
 			done(e.readAnswer(at, err))
 			return
 		}
