@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/admission"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
+	"github.com/diarchy/diarchy/internal/node/replica/internal/turns"
 )
 
 // valves are the replica's admission control. See package admission.
@@ -126,6 +127,7 @@ func (w *waitingCommands) IsFutile() bool {
 
 // ask passes the queries to the machine when that has time for them.
 func (b *readBatch) ask() {
+	turns.NoteUse(b.g.cfg.Neighbours)
 	if v := b.g.a.valves.queries; v.Pass(b.ctx, len(b.reads)) {
 		b.askNow()
 	} else {

@@ -36,6 +36,7 @@ func TestBackupIsPacedUnlessItsNodeIsIdle(t *testing.T) {
 	}{
 		"idle":           {func(*rig) {}, 0, false},
 		"reads":          {func(r *rig) { r.sum() }, 0, true},
+		"views":          {func(r *rig) { _ = r.g.View(r.t.Context(), service.Answer{}, func(fsm.Machine) {}) }, 0, true},
 		"commands":       {func(r *rig) { r.mustAdd(1, service.Session{}) }, 0, true},
 		"a chosen limit": {func(*rig) {}, 64 << 20, true},
 	} {

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/recorder"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/sessions"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/statefile"
+	"github.com/diarchy/diarchy/internal/node/replica/internal/turns"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -25,6 +26,7 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 
 // Select runs a statement on this replica's state machine (see service.Service.Select).
 func (g *Group) Select(ctx context.Context, q service.SelectQuery) (service.Selection, error) {
+	turns.NoteUse(g.cfg.Neighbours)
 	return g.inspector.Select(ctx, q)
 }
 

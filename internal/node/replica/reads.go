@@ -16,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/staging"
-	"github.com/diarchy/diarchy/internal/node/replica/internal/turns"
 )
 
 // readBatch is a batch of queries with the same consistency. The quorum is asked only once for the
@@ -57,7 +56,6 @@ func (g *Group) Query(ctx context.Context, q service.ReadQuery) (service.Answer,
 
 // start asks the machine as soon as this replica may answer reads of the batch's consistency.
 func (b *readBatch) start() {
-	turns.NoteUse(b.g.cfg.Neighbours)
 	switch level := b.reads[0].Consistency; {
 	case b.g.closing.Load():
 		b.fail(engine.ErrStopped)

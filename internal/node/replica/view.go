@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
+	"github.com/diarchy/diarchy/internal/node/replica/internal/turns"
 )
 
 var errViewVoid = engine.ErrMachineDown.Because("the state machine was replaced during the read")
@@ -16,6 +17,7 @@ var errViewVoid = engine.ErrMachineDown.Because("the state machine was replaced 
 // state in "after", which is zero or the answer to a read with PositionOnly. After an error, what the function has seen
 // must not be used.
 func (g *Group) View(ctx context.Context, after service.Answer, view func(fsm.Machine)) error {
+	turns.NoteUse(g.cfg.Neighbours)
 	if g.closing.Load() {
 		return engine.ErrStopped
 	}

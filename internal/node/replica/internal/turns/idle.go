@@ -11,5 +11,7 @@ func (n *Neighbours) noteUse(now time.Duration) {
 	}
 }
 
-// IsIdle reports whether no group of the node has lately had a read or a commit.
-func IsIdle(n *Neighbours) bool { return n.now()-time.Duration(n.usedAt.Load()) > busyWithin }
+// IsIdle reports whether no group of the node has lately had a read or a commit, or waits for a commit.
+func IsIdle(n *Neighbours) bool {
+	return n.inFlight.Load() == 0 && n.now()-time.Duration(n.usedAt.Load()) > busyWithin
+}

@@ -38,6 +38,7 @@ type Neighbours struct {
 	// group. Both are results of the method "now".
 	busyAt, heavyAt atomic.Int64
 	usedAt          atomic.Int64 // likewise; see idle.go
+	inFlight        atomic.Int64 // the sum of that field of all queues
 	// delay is how long a recent proposal of a heavy group has taken. The others wait about as long.
 	delay    atomic.Int64
 	slowDisk atomic.Pointer[slowdisk.Pacer] // made at its first use
@@ -167,6 +168,7 @@ func (t *Queue) Committed(entries []engine.Entry) {
 // proposed records that the engine gets n proposals. The caller holds mu.
 func (t *Queue) proposed(n int) {
 	t.inFlight += n
+	t.cfg.Node.inFlight.Add(int64(n))
 	if t.timedIn <= 0 && t.load.backlog > heavyBytes {
 		t.timedAt, t.timedIn = t.cfg.Node.now(), t.inFlight
 	}
@@ -182,6 +184,7 @@ func (t *Queue) Resolved(n int) {
 		}
 	}
 	t.inFlight -= n
+	t.cfg.Node.inFlight.Add(int64(-n))
 	t.wake()
 }
 
