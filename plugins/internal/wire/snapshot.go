@@ -38,14 +38,19 @@ func (c *Client) capture(ctx context.Context, end context.CancelFunc, q *fsmpb.S
 	switch {
 	case err != nil:
 		return nil, c.failed(ctx, "snapshot", err)
-	case m.GetFailure() != nil && m.GetIntact():
-		return nil, unsavable{errorOf(&fsmpb.Failure{Message: m.GetFailure().GetMessage(), Damaged: m.GetFailure().GetDamaged()})}
 	case m.GetFailure() != nil:
-		return nil, errorOf(m.GetFailure())
+		return nil, snapshotFailure(m)
 	case !m.GetCaptured():
 		return nil, c.lost(errors.New("snapshot: the plugin sent bytes before it captured the state"))
 	}
 	return &snapshot{c: c, ctx: ctx, stream: stream, end: end}, nil
+}
+
+func snapshotFailure(m *fsmpb.SnapshotReply) error {
+	if m.GetIntact() {
+		return unsavable{errorOf(&fsmpb.Failure{Message: m.GetFailure().GetMessage(), Damaged: m.GetFailure().GetDamaged()})}
+	}
+	return errorOf(m.GetFailure())
 }
 
 // unsavable is an ErrUnsavable with the machine's own text. It may be an ErrDamaged too.
@@ -71,7 +76,7 @@ func (s *snapshot) WriteTo(w io.Writer) (n int64, err error) {
 		case err != nil:
 			return n, s.c.failed(s.ctx, "snapshot", err)
 		case m.GetFailure() != nil:
-			return n, errorOf(m.GetFailure())
+			return n, snapshotFailure(m)
 		case m.GetEnd() && m.GetSize() != uint64(n):
 			return n, s.c.lost(fmt.Errorf("snapshot: it has %d bytes, but %d arrived", m.GetSize(), n))
 		case m.GetEnd():

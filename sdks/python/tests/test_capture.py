@@ -2,18 +2,21 @@
 
 import enum
 import json
+import threading
 import tracemalloc
 import unittest
 from collections import deque
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
+from types import SimpleNamespace
 from typing import Any, NamedTuple, TypedDict
 from uuid import UUID
 
 from diarchy.plugin import Machine, _codec, _handover
 from diarchy.plugin._capture import PART_LENGTH
 from diarchy.plugin._runner import Runner
+from diarchy.plugin._service import Service
 
 LONG = 2 * PART_LENGTH + 1
 
@@ -122,6 +125,19 @@ class CaptureTest(unittest.TestCase):
             with _handover.during(True):
                 parts = Runner(machine).snapshot()
             self.assertEqual(b"".join(parts), at_once(machine, _codec.Lenient()))
+
+    def test_later_changes_do_not_reach_a_misfit_in_an_upgrade(self):
+        machine = holding(list[tuple[int, ...]], [[1] for _ in range(LONG)])
+        with _handover.during(True):
+            expected, parts = at_once(machine, _codec.Lenient()), Runner(machine).snapshot()
+        machine.value[0].clear()
+        self.assertEqual(b"".join(parts), expected)
+
+    def test_a_misfit_after_the_capture_leaves_the_machine_intact(self):
+        service = Service.__new__(Service)
+        service._lock, service._runner = threading.Lock(), Runner(holding(list[int], [*range(LONG), "1"]))
+        first, *_, last = service.Snapshot(SimpleNamespace(handover=False, pages=False))
+        self.assertTrue(first.captured and last.intact and last.HasField("failure"))
 
     def test_a_long_collection_that_is_there_twice_is_refused(self):
         kind = make_dataclass("M", [("a", list[int]), ("b", list[int])], bases=(Machine,))

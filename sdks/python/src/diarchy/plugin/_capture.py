@@ -83,7 +83,7 @@ def _in_parts(name: str, hint: Any, whole: Converter, records: dict[type, Conver
             return whole(value, seen)
         _codec.once(value, seen)
         names, values = (value.keys(), value.values()) if key else (range(len(value)), value)
-        if can_wait:
+        if can_wait and not isinstance(seen, _codec.Lenient):  # that also writes elements of other types, which may change
             return Parts(blamed(parts(list(names) if key else names, list(values), seen)))
         return Parts(list(parts(names, values, seen)))
 

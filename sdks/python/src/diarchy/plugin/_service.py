@@ -17,6 +17,7 @@ from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
 from . import _handover, _memory
 from ._calls import Notice
+from ._codec import Misfit
 from ._crash import crash, is_damage
 from ._entry import Entry
 from ._machine import Machine, Output, Step, open_machine, reason
@@ -158,10 +159,14 @@ class Service:
             return
         yield pb.SnapshotReply(captured=True)
         size = 0
-        for part in parts:
-            size += len(part)
-            for start in range(0, len(part), _CHUNK_BYTES):
-                yield pb.SnapshotReply(chunk=part[start : start + _CHUNK_BYTES])
+        try:
+            for part in parts:
+                size += len(part)
+                for start in range(0, len(part), _CHUNK_BYTES):
+                    yield pb.SnapshotReply(chunk=part[start : start + _CHUNK_BYTES])
+        except Misfit as misfit:  # in a collection that the capture has only copied
+            yield pb.SnapshotReply(failure=failure(misfit), intact=True)
+            return
         yield pb.SnapshotReply(end=True, size=size)
 
     def Restore(self, requests: Iterable[Any]) -> Any:
