@@ -70,3 +70,9 @@ test("a fingerprint reads a shared object once", () => {
   const doubled = (leaf: unknown) => Array.from({ length: 100 }).reduce((x) => [x, x], leaf);
   assert.notEqual(hashOf(doubled(1)), hashOf(doubled(2)));
 });
+
+test("a map or a set without an array is not read as empty", () => {
+  for (const tag of ["$Map", "$Set"]) {
+    assert.throws(() => readState([Buffer.from(`{"x":{"${tag}":{}}}`)], classes, () => {}), /without an array/);
+  }
+});

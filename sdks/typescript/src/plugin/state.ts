@@ -326,11 +326,11 @@ class Reader {
         return this.#keep(new Uint8Array(Buffer.from(content as string, "base64")), numbered);
       case "$Set": {
         const set = new Set();
-        return this.#keep(set, numbered, this.#members(set, content as unknown[]));
+        return this.#keep(set, numbered, this.#members(set, elementsOf(tag, content)));
       }
       case "$Map": {
         const map = new Map();
-        return this.#keep(map, numbered, this.#pairs(map, content as [unknown, unknown][]));
+        return this.#keep(map, numbered, this.#pairs(map, elementsOf(tag, content) as [unknown, unknown][]));
       }
     }
     const instance = Object.create(this.#prototype(tag)) as object;
@@ -409,6 +409,10 @@ class Reader {
       return true;
     };
   }
+}
+
+function elementsOf(tag: string, content: unknown): unknown[] {
+  return Array.isArray(content) ? content : unreadable(`a ${tag} without an array`);
 }
 
 function isEscaped(key: string): boolean {
