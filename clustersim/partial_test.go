@@ -1,8 +1,11 @@
 package clustersim
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
+	"path"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -60,4 +63,26 @@ func TestUnrefusedCommandIsFound_extended(t *testing.T) {
 		steps = append(steps, plan.Step{Kind: partial.AskKind, At: time.Duration(i) * 300 * time.Millisecond, For: 2 * time.Second, Seed: uint64(i)})
 	}
 	hunt.Expect(t, simulator([]Engine{partialEngine(engine.Features{NoTransfer: true})}, whole), smallPlan("partial", steps...), partial.Refused)
+}
+
+// The planted fault takes a replica back to the moment of its creation, and nothing else on its node.
+func TestSecondFoundingIsFound_extended(t *testing.T) {
+	skipUnderRace(t)
+	forget := world.Kind{Kind: plan.Kind{Name: "a replica forgets that it has run"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+		c := w.Computers[0]
+		defer c.Hold()()
+		c.Stop()
+		fsys, groups := c.Disk.FS(), path.Join(world.DataDir, "groups")
+		all, _ := fsys.List(groups)
+		for _, g := range all {
+			file := path.Join(groups, g.Name(), "group.json")
+			if record := fsys.Bytes(file); bytes.Contains(record, []byte(`"partial"`)) {
+				record = regexp.MustCompile(`.*"crc32.*\n`).ReplaceAll(record, nil)
+				fsys.Put(file, bytes.Replace(record, []byte(`"started"`), []byte(`"ignored"`), 1))
+				_ = fsys.RemoveAll(path.Join(groups, g.Name(), "replica"))
+			}
+		}
+	}}
+	steps := []plan.Step{{Kind: partial.WatchKind, At: plan.BeforeStart}, {Kind: forget.Name, At: time.Second}}
+	hunt.Expect(t, simulator([]Engine{partialEngine(restricted.All)}, forget), smallPlan("partial", steps...), partial.FoundsOnce)
 }
