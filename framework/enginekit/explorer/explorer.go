@@ -115,10 +115,12 @@ func (f *Failure) isClearerThan(other *Failure) bool {
 	return len(f.Story) < len(other.Story)
 }
 
-// A failure of progress, or a longer story than shortStory, makes Search try further seeds, until it has shrunk failuresMax failures.
 const (
+	// A longer story than shortStory makes Search try further seeds, until it has shrunk failuresMax failures.
 	shortStory  = 25
 	failuresMax = 8
+	// safetyRuns is for how many runs after a failure of progress it looks for one of safety. One bug often causes both.
+	safetyRuns = 300
 )
 
 // Search is Explore without a test. It makes so many runs, and returns nil if none fails. If a failure is one of progress,
@@ -151,12 +153,19 @@ func search(spec protocol.Spec, firstSeed uint64, runs int) (best *Failure, cove
 		if w.violation == nil {
 			continue
 		}
+		if w.violation.check == progress && best != nil && (!best.isOfProgress() || len(best.Story) <= shortStory) {
+			continue // it is not worth shrinking
+		}
 		failures++
 		if f := explain(w); best == nil || f.isClearerThan(best) {
 			best = f
 		}
-		if !best.isOfProgress() && len(best.Story) <= shortStory {
-			break
+		switch {
+		case len(best.Story) > shortStory:
+		case best.isOfProgress():
+			runs = min(runs, i+1+safetyRuns)
+		default:
+			return best, covered, nil
 		}
 	}
 	return best, covered, nil

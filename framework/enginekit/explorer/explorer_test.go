@@ -47,7 +47,7 @@ type broken struct{ protocol.Env }
 
 func (broken) Put(uint64, ...protocol.Entry) { panic("sorry") }
 
-func TestEachCheckFindsItsBug(t *testing.T) {
+func TestEachCheckFindsItsBug_extended(t *testing.T) {
 	for check, wrap := range map[string]func(protocol.Env) protocol.Env{
 		"agreement": func(e protocol.Env) protocol.Env { return hasty{e} },
 		"reads":     func(e protocol.Env) protocol.Env { return credulous{e} },
@@ -95,7 +95,7 @@ func (reluctant) Campaign() {}
 func TestCampaignMustWinAtOnce(t *testing.T) {
 	spec := paxos.Spec
 	spec.New = func(env protocol.Env) protocol.Protocol { return reluctant{paxos.Spec.New(env)} }
-	f, err := explorer.Search(spec, 1, 100)
+	f, err := explorer.Search(spec, 1, 20)
 	if err != nil || f == nil || !strings.Contains(f.Violation, "began to transfer leadership") {
 		t.Errorf("%v, %v", f, err)
 	}

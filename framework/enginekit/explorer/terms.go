@@ -21,6 +21,11 @@ func (k *walker) term() {
 	if !k.elect(candidate) {
 		return
 	}
+	for _, r := range w.replicas {
+		if r != candidate && !r.leads() && k.chance(5*k.cuts) { // a voter may forget its vote
+			k.crash(r)
+		}
+	}
 	for range k.oneOf(0, 1, 2, 3, 5) {
 		if k.chance(50) {
 			k.connect(candidate, 1+k.rng.IntN(w.size()))
