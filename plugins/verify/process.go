@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,8 @@ type processes struct {
 	only *experiment
 
 	starting sync.RWMutex // processes with plain surroundings share it
-	next     surroundings // surroundings of the process that is being started
+	// next has the surroundings of the process that is being started. Readers, which the host starts later, get them too.
+	next atomic.Pointer[surroundings]
 }
 
 func newProcesses(o Options, inSource []string) (*processes, error) {
@@ -107,7 +109,7 @@ func (p *processes) launch(cmd *exec.Cmd) error {
 	if c := shebang.Of(cmd.Path); c.ThroughShell {
 		cmd.Path, cmd.Args = c.Interpreter, slices.Concat([]string{c.Interpreter}, c.Args, []string{cmd.Path}, cmd.Args[1:])
 	}
-	s := p.next
+	s := *cmp.Or(p.next.Load(), new(surroundings))
 	if p.language == inPython && s.clock != (clock{}) {
 		cmd.Env, s.clock = append(slices.Clip(cmd.Env), pythonClockKey+"="+s.clock.String()), clock{}
 	}
@@ -134,19 +136,17 @@ func (p *processes) alternating() fsm.Factory {
 
 // start starts a process in the given surroundings.
 func (p *processes) start(ctx context.Context, where place) (fsm.Machine, error) {
-	if where == plain {
-		p.starting.RLock()
-		defer p.starting.RUnlock()
-	} else {
-		s, err := p.surroundingsOf(where)
-		if err != nil {
-			return nil, noVerdict(err)
-		}
-		p.starting.Lock()
-		defer p.starting.Unlock()
-		p.next = s
-		defer func() { p.next = surroundings{} }()
+	s, err := p.surroundingsOf(where)
+	if err != nil {
+		return nil, noVerdict(err)
 	}
+	var turn sync.Locker = &p.starting
+	if where == plain {
+		turn = p.starting.RLocker()
+	}
+	turn.Lock()
+	defer turn.Unlock()
+	p.next.Store(&s)
 	m, err := p.factory(ctx)
 	if err != nil {
 		return nil, noVerdict(err)
@@ -160,10 +160,13 @@ func noVerdict(err error) error { return fmt.Errorf("%w: %w", fsmtest.ErrNoVerdi
 // memoryFile is where the process at the place "frugal" may report its memory.
 func (p *processes) memoryFile() string { return filepath.Join(p.dirs, "memory") }
 
-// surroundingsOf returns the surroundings for a place other than plain.
+// surroundingsOf returns the surroundings for a place.
 func (p *processes) surroundingsOf(where place) (s surroundings, err error) {
-	if where == frugal {
+	switch where {
+	case frugal:
 		s.env = []string{"GOGC=10", memoryFileKey + "=" + p.memoryFile()}
+		return s, nil
+	case plain:
 		return s, nil
 	}
 	for i, a := range p.aspects {
