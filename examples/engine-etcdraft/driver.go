@@ -30,6 +30,7 @@ type loopState struct {
 	last             uint64               // index of raft's last entry; up to date after each call of handleReady
 	term             uint64               // the term in which this replica leads; 0 if it does not lead
 	ready            uint64               // the newest term with a committed entry
+	handedTerm       uint64               // the term in which the previous leader has asked this replica to campaign
 	transferring     bool                 // proposals wait until leadership has moved
 	transferTo       engine.NodeID        // the target; empty for the best voter
 	stalled          time.Duration        // how long a write has been hanging, or 0
@@ -151,6 +152,9 @@ func (e *replica) step(m *pb.Message) {
 		e.loop.contacts[m.GetFrom()] = time.Now()
 	case m.GetType() == pb.MsgStorageAppendResp && m.GetSnapshot() != nil:
 		e.installed()
+	}
+	if m.GetType() == pb.MsgTimeoutNow {
+		e.loop.handedTerm = m.GetTerm() + 1
 	}
 	if err := e.loop.node.Step(m); err != nil {
 		e.log.Debug("raft did not take a message", "type", m.GetType(), "err", err)

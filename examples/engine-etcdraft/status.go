@@ -40,7 +40,7 @@ func (e *replica) publishStatus() {
 	}
 	switch {
 	case l.term != 0:
-		s.Role, s.Peers = engine.RoleLeader, e.peers()
+		s.Role, s.Peers, s.Handed = engine.RoleLeader, e.peers(), b.GetTerm() == l.handedTerm
 	case !member || self.Suffrage == engine.Learner:
 		s.Role = engine.RoleLearner
 	case b.RaftState == raft.StateCandidate || b.RaftState == raft.StatePreCandidate:

@@ -269,7 +269,7 @@ func (l *loop) status() engine.Status {
 	shown := l.n.Status()
 	s := engine.Status{
 		Role: shown.Role, Term: shown.Term, Leader: l.r.nodeOf(shown.Leader), Last: engine.Position(l.n.Last()), Unused: l.n.Last() == 0 && shown.Leader != protocol.None,
-		Membership: l.membership, LeaderContact: l.leaderContact, Warning: l.diskWarning,
+		Membership: l.membership, LeaderContact: l.leaderContact, Warning: l.diskWarning, Handed: l.n.IsHanded(),
 	}
 	if s.Warning == "" && l.r.transfers.refused.Load() > uint64(s.Last) {
 		s.Warning = engine.WarningNoRoomForSnapshot

@@ -242,7 +242,13 @@ func TestTransferNeedsCampaignAndItsLevel(t *testing.T) {
 			g.t.Errorf("below the level: %v", err)
 		}
 		at.Store(level.KitHandover)
+		if g.with(engine.RoleLeader).Status().Handed {
+			g.t.Error("an election counts as a transfer")
+		}
 		g.must(transfer())
+		if !g.with(engine.RoleLeader).Status().Handed { // the old leader's node would be put on probation
+			g.t.Error("a transfer counts as a failure of the old leader")
+		}
 		g.restartWith(func(env protocol.Env) protocol.Protocol { return struct{ protocol.Protocol }{paxos.Spec.New(env)} })
 		if err := transfer(); !errors.Is(err, engine.ErrUnsupported) || !g.driver.Features.NoTransfer {
 			g.t.Errorf("without Campaign: %v, %+v", err, g.driver.Features)

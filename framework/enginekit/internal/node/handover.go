@@ -79,5 +79,11 @@ func (n *Node) askSuccessor() {
 func (n *Node) onHandover(m KitHandover) {
 	if c, ok := n.protocol.(protocol.Campaigner); ok && m.Term == n.state.Term && n.reported.Role != protocol.Leader {
 		c.Campaign()
+		n.handedTerm = n.state.Term
 	}
+}
+
+// IsHanded reports whether the replica leads because the previous leader has transferred its leadership.
+func (n *Node) IsHanded() bool {
+	return n.shown.Role == engine.RoleLeader && n.handedTerm != 0 && n.handedTerm == n.state.Term
 }

@@ -101,7 +101,9 @@ type Node struct {
 	suspended bool
 	clients   clients
 	handover  *handover
-	out       Output
+	// handedTerm is the term in which the replica last campaigned because its leader had asked it to.
+	handedTerm uint64
+	out        Output
 }
 
 // Status is what a replica may show to others. Its term is durable.
