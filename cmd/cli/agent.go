@@ -76,9 +76,12 @@ func agentCommand(io stdio) *cobra.Command {
 // settingFlags adds a flag for each configuration setting.
 func settingFlags(cmd *cobra.Command) {
 	for _, s := range configtext.Flags() {
-		if s.Bool {
+		switch {
+		case s.Bool:
 			cmd.Flags().Bool(s.Name, false, s.Help)
-		} else {
+		case s.List:
+			cmd.Flags().StringArray(s.Name, nil, s.Help+"; may be repeated")
+		default:
 			cmd.Flags().String(s.Name, "", s.Help)
 		}
 		if s.Name != "data-dir" {
@@ -141,7 +144,11 @@ func reportProblems(cmd *cobra.Command, problems config.Problems) error {
 func readConfig(cmd *cobra.Command, files []string) (*config.Config, config.Problems) {
 	src := configtext.Sources{Paths: files, Environ: os.Environ(), Known: clientVariables, Flags: map[string]string{}}
 	for _, s := range configtext.Flags() {
-		if f := cmd.Flags().Lookup(s.Name); f.Changed {
+		switch f := cmd.Flags().Lookup(s.Name); {
+		case f.Changed && s.List:
+			values, _ := cmd.Flags().GetStringArray(s.Name) // settingFlags has added it as one
+			src.Flags[s.Name] = strings.Join(values, ",")
+		case f.Changed:
 			src.Flags[s.Name] = f.Value.String()
 		}
 	}

@@ -54,3 +54,13 @@ func TestNodeWithoutANameKeepsTheStoredOne(t *testing.T) {
 		t.Error("a configured name may differ from the stored one")
 	}
 }
+
+func TestRepeatedListFlagKeepsEveryValue(t *testing.T) {
+	cmd := validateCommand(stdio{})
+	if err := cmd.ParseFlags([]string{"--gossip-join", "a:1", "--gossip-join", "b:1,c:1"}); err != nil {
+		t.Fatal(err)
+	}
+	if c, _ := readConfig(cmd, nil); strings.Join(c.Gossip.Join, " ") != "a:1 b:1 c:1" {
+		t.Errorf("got %q", c.Gossip.Join)
+	}
+}

@@ -125,6 +125,8 @@ type Flag struct {
 	Name, Help string
 	// Bool is true if the flag needs no value.
 	Bool bool
+	// List is true if the setting has several values, which commas separate.
+	List bool
 }
 
 // Flags lists the node settings as flags of the command line.
@@ -132,7 +134,8 @@ func Flags() []Flag {
 	out := make([]Flag, 0, len(nodeSettings))
 	for _, s := range nodeSettings {
 		_, isBool := s.into(&config.Config{}).(*bool)
-		out = append(out, Flag{Name: flagName(s.path), Help: s.help, Bool: isBool})
+		_, isList := s.into(&config.Config{}).(*[]string)
+		out = append(out, Flag{Name: flagName(s.path), Help: s.help, Bool: isBool, List: isList})
 	}
 	return out
 }
