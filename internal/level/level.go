@@ -175,6 +175,8 @@ const (
 	QuorumReads = 10
 	// MembersByEras: a group whose engine has fixed members switches without a minority, and changes its members by a new era.
 	MembersByEras = 10
+	// LeaderPlacesEnd: a node that leaves the cluster is no longer the place of any group's leader.
+	LeaderPlacesEnd = 10
 	// KitHandover: the leader of an engine from the protocol kit can ask another replica to campaign.
 	KitHandover = 10
 )

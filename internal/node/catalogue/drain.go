@@ -36,6 +36,11 @@ func (s *State) forget(c Command) error {
 		s.Departed = append(s.Departed[max(0, len(s.Departed)+1-departedMax):], c.Target)
 	}
 	s.unexpire(c.Target)
+	for i := range s.Groups {
+		if g := &s.Groups[i]; g.LeaderNode == c.Target && s.FeatureLevel() >= level.LeaderPlacesEnd {
+			g.LeaderNode = ""
+		}
+	}
 	is := func(id engine.NodeID) bool { return id == c.Target }
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return is(n.ID) })
 	for i := range s.Destroyed { // destroyed groups no longer wait for this node to remove their data
