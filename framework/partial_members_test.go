@@ -235,6 +235,7 @@ func TestChangeOfFixedMembersNeedsAWorkingMajority(t *testing.T) {
 		r.write()
 		r.expectQuiet(r.n, func() {
 			r.refused("remove", r.change(engine.Remove, "n3"), engine.ErrWouldLoseQuorum, "only 1 of the 2 voters")
+			r.refused("replace", r.replace("n3", "n1"), engine.ErrWouldLoseQuorum, "without the new one")
 			r.refused("add-learner", r.change(engine.AddLearner, "n1"), engine.ErrUnsupported, "'diarchy group promote notes NODE' adds a node as a voter")
 			r.refused("demote", r.change(engine.Demote, "n3"), engine.ErrUnsupported, "has no learners")
 		})
@@ -300,7 +301,7 @@ func TestJoinerThatCannotRunTheMachineIsReported_extended(t *testing.T) {
 	}
 	onFixedEngines(t, 3, broken, func(r *erasRig) {
 		r.join("n5")
-		if err := r.replace("n2", "n5"); engine.HappenedOf(err) != engine.Maybe || !strings.Contains(err.Error(), "have changed, but the new replica n5") {
+		if err := r.replace("n2", "n5"); !errors.Is(err, engine.ErrMaybe) || !strings.Contains(err.Error(), "have changed, but the new replica n5") {
 			r.t.Errorf("got %v", err)
 		}
 		r.refused("growth", r.change(engine.Promote, "n2"), engine.ErrWouldLoseQuorum, "without the new one")

@@ -57,7 +57,7 @@ func (g *GroupInfo) TermText(t engine.Term, own func(engine string, t engine.Ter
 func (g *GroupInfo) ErasText(progress string) string {
 	switch {
 	case g.Switch != nil && g.Switch.Settings.Equal(g.EngineSettings()):
-		return "a purge or a change of members begins a new era with the same settings: " + progress
+		return "beginning a new era on the same engine, as each purge and each change of fixed members does: " + progress
 	case g.Switch != nil:
 		return fmt.Sprintf("switching from %s to %s: %s", g.EngineSettings(), g.Switch.Settings, progress)
 	case g.CalledOff != "":
@@ -87,6 +87,10 @@ func (s *GroupStatus) SwitchProgress() string {
 		}
 	}
 	switch {
+	case w.ChangesMembers() && entered > 0:
+		return fmt.Sprintf("the new members serve, and %d of %d have a snapshot in their era", anchored, len(w.Members))
+	case w.ChangesMembers():
+		return fmt.Sprintf("the old members still serve, and %d of the %d new ones are ready", started, len(w.Members))
 	case entered > 0:
 		return fmt.Sprintf("the group runs on the new engine, and %d of %d members have a snapshot there", anchored, len(w.Members))
 	case w.Decided:

@@ -51,7 +51,7 @@ func TestCorruptFilesStopOnlyThatReplica(t *testing.T) {
 			g.stop(f)
 			f.damage(text)
 			err := g.start(f)
-			if !engine.IsBeyondRepair(err) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "how to replace it") {
+			if !engine.IsBeyondRepair(err) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "cannot repair them") {
 				g.t.Errorf("%v, want %q and advice", err, want)
 			}
 			g.write(1)

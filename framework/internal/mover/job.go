@@ -91,6 +91,9 @@ func (mv *Mover) begin(ctx context.Context, t router.Target, g plan.Group, m cat
 	if g.Move != nil {
 		return j, nil
 	}
+	if err := g.CheckMoveByEra(&m, force); err != nil {
+		return nil, err
+	}
 	j.ID, j.Force, j.members = identity.NewUUID(), force, new(g.Status.Membership.ID)
 	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
 	if adds || m.InPlace() {
@@ -167,7 +170,7 @@ func (j *job) result(g plan.Group) error {
 		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == "" && !fresh.Era.Outside
 	}
 	switch fresh, byEras := health.Of(g.Status, j.To), g.ChangesByEras(g.State); {
-	case done && byEras && j.Back && j.To != "" && !fresh.Condition.Works():
+	case done && byEras && j.To != "" && j.hasGivenUpOn(fresh):
 		return engine.ErrMaybe.Because("the members of group %q have changed, but the new %s: repair or replace it, see 'diarchy group status %[1]s'", g.Name, health.Describe(fresh))
 	case done && j.InPlace() && j.members != nil && *j.members == g.Status.Membership.ID: // it has started automatically meanwhile
 		return g.StaysInPlace(j.To)
@@ -179,6 +182,13 @@ func (j *job) result(g plan.Group) error {
 		return engine.ErrConflict.Because("group %q has kept its members, because their new era was called off: %s", g.Name, g.CalledOff)
 	}
 	return engine.ErrNotCaughtUp.Because("group %q: the change was given up or called off meanwhile; the log of the leader of the group system may say why", g.Name)
+}
+
+// hasGivenUpOn reports whether a move by eras has ended although its new replica is broken. Another job may have given it
+// up and ended it between two looks of this one.
+func (j *job) hasGivenUpOn(fresh *service.ReplicaStatus) bool {
+	isBroken := fresh.Condition == service.MachineDown || fresh.Condition == service.Stopped || fresh.Condition == service.Unreachable
+	return j.Back && !fresh.Condition.Works() || isBroken && !j.Force && !j.forced
 }
 
 // step takes the next step. An error means that it has not got further.

@@ -145,7 +145,7 @@ func (mv *Mover) changeByEra(ctx context.Context, t router.Target, r service.Cha
 		if r.BasedOn != 0 && !calledOff && g.CheckSteady() == nil && r.BasedOn != g.Status.Membership.ID {
 			return nil, engine.ErrMembershipChanged
 		}
-		return g.ChangeByEra(engine.Change{Op: r.Op, Node: id}, r.Force)
+		return g.ChangeByEra(engine.Change{Op: r.Op, Node: id})
 	})
 	if calledOff && errors.Is(err, engine.ErrNoSuchNode) {
 		return nil

@@ -13,7 +13,7 @@ import (
 // voter, this one begins an era with other members. See docs/internals/adr/0011-members-by-eras.md.
 
 // ChangeByEra chooses the move for an operator's change. A promotion adds the node as a voter.
-func (g Group) ChangeByEra(c engine.Change, force bool) (*catalogue.Move, error) {
+func (g Group) ChangeByEra(c engine.Change) (*catalogue.Move, error) {
 	m := &catalogue.Move{To: c.Node, Vote: true}
 	if c.Op == engine.Remove {
 		m = &catalogue.Move{From: c.Node, Ties: true}
@@ -33,12 +33,23 @@ func (g Group) ChangeByEra(c engine.Change, force bool) (*catalogue.Move, error)
 		return nil, g.State.CheckVotes(c.Node)
 	case c.Op == engine.Remove && !g.has(c.Node):
 		return nil, engine.ErrNoSuchNode.Because("node %s is no member of group %q", g.State.NameOf(c.Node), g.Name)
-	case (c.Op == engine.Remove) == g.isMember(c.Node): // otherwise only the catalogue has to change
-		if err := g.checkEraWorks(g.eraWith(m.To, m.From), force); err != nil {
-			return nil, err
-		}
 	}
 	return m, nil
+}
+
+// CheckMoveByEra returns the refusal that a move would meet only after its joiner has started.
+func (g Group) CheckMoveByEra(m *catalogue.Move, force bool) error {
+	joins, leaves := m.To, m.From
+	if !m.InPlace() && g.isMember(joins) {
+		joins = ""
+	}
+	if !g.isMember(leaves) || joins != "" && len(g.Status.Membership.Members) == 1 {
+		leaves = ""
+	}
+	if !g.ChangesByEras(g.State) || joins == "" && leaves == "" {
+		return nil
+	}
+	return g.checkEraWorks(g.eraWith(joins, leaves), force)
 }
 
 // nextByEra is Next for such a group.

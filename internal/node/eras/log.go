@@ -30,7 +30,7 @@ type Era struct {
 // ErrNoState is the error of OpenSnapshot on a replica that has neither a snapshot nor the eras before its
 // present one. Its engine's log is complete, but is not the group's whole log, so the host must not start
 // empty. It must get a state from another replica, and store it with Snapshot.
-var ErrNoState = errors.New("this replica has no state from before the group switched its engine, and waits for another replica's")
+var ErrNoState = errors.New("this replica has no state from before the group's present era, and waits for another replica's")
 
 // ErrFrozen refuses a change of members during a switch.
 var ErrFrozen = engine.ErrChangeInProgress.Because("the group is switching its engine")

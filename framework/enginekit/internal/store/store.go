@@ -100,8 +100,7 @@ func Open(c *engine.Config, protocol string, on Callbacks) (*Store, node.Stored,
 
 // Corrupt returns the error for a replica whose files have lost data.
 func Corrupt(cause error) error {
-	return engine.BeyondRepair(fmt.Errorf("this replica's files are corrupt, and its engine cannot repair them: %w; "+
-		"'diarchy status' says how to replace it", cause))
+	return engine.BeyondRepair(fmt.Errorf("this replica's files are corrupt, and its engine cannot repair them: %w", cause))
 }
 
 func (s *Store) openJournal(c journal.Config, protocol string, bootstrap []engine.Member) (found journal.Found, err error) {
