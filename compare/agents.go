@@ -150,7 +150,7 @@ func (a Agents) group(w Work) string {
 // Client implements Cluster.
 func (c *agentCluster) Client() (Client, error) {
 	if l := c.work.Layout; l != nil {
-		return c.clientIn(l.home())
+		return c.clientsIn(l.topology().Clients)
 	}
 	return newGroupClient(groupName, client.Config{Addresses: c.addrs(), TLS: c.tls})
 }

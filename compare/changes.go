@@ -117,7 +117,7 @@ func Changes(old, now *Result) []Change {
 		pairs = append(pairs, pair{Change{Engine: l.Engine, At: l.At(), What: what}, old.Loads[i].Believed(f), l.Believed(f), l.Rate > 0})
 	}
 	for _, p := range now.Placements {
-		if was := old.placement(p.Engine, p.Leader); len(was.Rounds) > 0 && !wrong[p.Engine] {
+		if was := old.placement(p.Engine, p.Leader); len(was.Rounds) > 0 && was.offered() == p.offered() && !wrong[p.Engine] {
 			reads := now.Work.ReadPercent
 			pairs = append(pairs, pair{Change{Engine: p.Engine, At: p.At(), What: "p50"}, was.meanUS(reads), p.meanUS(reads), true})
 		}
@@ -150,6 +150,8 @@ func Changes(old, now *Result) []Change {
 func position(r *Result, engine string) int {
 	return slices.IndexFunc(r.Engines, func(e Engine) bool { return e.Name == engine })
 }
+
+func (r *Result) engine(name string) Engine { return r.Engines[position(r, name)] }
 
 // Changed sums up the changes in one sentence. It lists the differences beyond the noise,
 // or says that there are none.

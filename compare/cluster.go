@@ -99,6 +99,9 @@ type Answer struct {
 	// Retries is the number of retries. A client that cannot assign retries to operations
 	// reports all of them since the previous answer.
 	Retries int
+
+	// site is where the operation came from, on a Layout.
+	site string
 }
 
 // Usage is a node's resource use since its start. Known says which fields are set.

@@ -25,7 +25,14 @@ const (
 
 func (w Work) roundLength() time.Duration { return time.Duration(w.RoundS * float64(time.Second)) }
 
-func (w Work) warmUp() time.Duration { return min(w.roundLength()/5, time.Second/2) }
+// warmUp leaves the clients of a layout the time to connect, and to find the leader.
+func (w Work) warmUp() time.Duration {
+	d := min(w.roundLength()/5, time.Second/2)
+	if w.Layout != nil {
+		d += 2 * w.leeway()
+	}
+	return d
+}
 
 // writesTake is how long so many writes take in stage.write, because of network and disk.
 func (w Work) writesTake(count int) time.Duration {
@@ -47,8 +54,6 @@ func (w Work) loadTakes() time.Duration {
 	return w.warmUp() + w.roundLength() + checkTakes + w.leeway()
 }
 
-func (w Work) placementTakes() time.Duration { return w.loadTakes() + 3*w.leeway() }
-
 func (w Work) trialTakes(t trial) time.Duration {
 	return calmBefore + cmp.Or(t.hold, t.takes) + healTakes + calmAfter + checkTakes + 3*w.leeway()
 }
@@ -56,12 +61,12 @@ func (w Work) trialTakes(t trial) time.Duration {
 // loadsTake counts all steps of Auto, so it may be too long.
 func (c *Config) loadsTake() time.Duration {
 	w := c.Work
-	d := time.Duration(len(c.Loads)) * w.loadTakes()
+	d := time.Duration(len(c.otherLoads())) * w.loadTakes()
 	if c.Auto {
 		d += autoSteps * w.loadTakes()
 	}
 	if w.Layout != nil {
-		d += time.Duration(len(w.Layout.places())) * w.placementTakes()
+		d += time.Duration(len(w.Layout.places())) * w.loadTakes()
 	}
 	return d
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/lab/topology"
 	"github.com/diarchy/diarchy/internal/trace"
 	"github.com/diarchy/diarchy/internal/trace/diagram"
 )
@@ -178,21 +179,29 @@ func (t tracedStage) since(ctx context.Context, from time.Time) (*trace.Recordin
 }
 
 func (t tracedStage) operations(ctx context.Context, e *Explanation) (err error) {
+	from := t.client
+	if home := t.home(); home != "" {
+		from, err = t.sites.clientsIn([]topology.Clients{{Site: home, Share: 1}})
+		if err != nil {
+			return err
+		}
+		defer from.Close()
+	}
 	value := t.keys.client(0).value
-	if e.Write, err = t.median(ctx, func(n int64) Op { return t.keys.write(n, value) }); err != nil {
+	if e.Write, err = t.median(ctx, from, func(n int64) Op { return t.keys.write(n, value) }); err != nil {
 		return err
 	}
 	switch {
 	case len(t.keys.queries) > 0:
-		e.Read, err = t.median(ctx, func(int64) Op { return Op{Kind: Query, Value: t.keys.queries[0]} })
+		e.Read, err = t.median(ctx, from, func(int64) Op { return Op{Kind: Query, Value: t.keys.queries[0]} })
 	case len(t.keys.commands) == 0:
-		e.Read, err = t.median(ctx, func(int64) Op { return Op{Kind: Get, Key: t.keys.name(0)} })
+		e.Read, err = t.median(ctx, from, func(int64) Op { return Op{Kind: Get, Key: t.keys.name(0)} })
 	}
 	return err
 }
 
 // median runs operations one by one, and returns a scene: of those with the least other traffic, the one with the median latency.
-func (t tracedStage) median(ctx context.Context, next func(n int64) Op) (*Scene, error) {
+func (t tracedStage) median(ctx context.Context, from Client, next func(n int64) Op) (*Scene, error) {
 	type sample struct {
 		began time.Time
 		took  time.Duration
@@ -204,7 +213,7 @@ func (t tracedStage) median(ctx context.Context, next func(n int64) Op) (*Scene,
 		op = next(n)
 		limit, cancel := context.WithTimeout(ctx, opWithin)
 		began := time.Now()
-		_, err := t.client.Do(limit, op)
+		_, err := from.Do(limit, op)
 		all = append(all, sample{began, time.Since(began)})
 		cancel()
 		if !isAnswer(err) {
@@ -234,7 +243,7 @@ func (t tracedStage) load(ctx context.Context, o Offered) (out TracedLoad, err e
 	out.Traffic, err = t.recorder.Count(groupName, func() {
 		// Unlike totals.done, this also counts the operations that are in flight at the end, whose messages are counted too.
 		to := &countingClient{Client: t.client}
-		startTraffic(to, t.keys, o, "traced").stopAfter(ctx, min(t.keys.work.roundLength(), tracedLoadMax))
+		startTraffic(to, t.keys, o, t.keys.work.Arrivals, "traced").stopAfter(ctx, min(t.keys.work.roundLength(), tracedLoadMax))
 		out.Operations = to.answers.Load()
 		notify.Sleep(ctx, trace.ArriveWithin)
 	})

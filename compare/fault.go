@@ -35,6 +35,8 @@ type faultKind struct {
 	summed bool
 	// slows is true if writes become slow instead of stopping. Only prompt ones then count as writes.
 	slows bool
+	// degrades is true if the fault should stop no writes, so that its figure is the latency while it lasts.
+	degrades bool
 	// long is true if the fault needs a load of long commands.
 	long bool
 	// alone is true if the fault gets a new cluster, because nodes that remember earlier outages react differently to it.
@@ -52,6 +54,11 @@ var faultKinds = []faultKind{
 	{name: "cut-leader", clause: "when the leader was cut off", sentence: "the leader and the other nodes cannot reach each other; clients reach all nodes", made: "leader cut off", undone: "healed", hold: 4 * time.Second, needsInjection: true, elects: true},
 	{name: "cut-one-way", clause: "when the leader received nothing from the other nodes", sentence: "the leader receives nothing from the other nodes, but they receive its messages", made: "leader receives nothing", undone: "healed", hold: 4 * time.Second, needsInjection: true, elects: true},
 	{name: "slow-disk", clause: "when the leader's disk was slow", sentence: "every fsync on the leader's disk takes 100 ms longer", made: "leader's disk slow", undone: "fast again", hold: 4 * time.Second, needsInjection: true},
+	{
+		name: "slow-follower", clause: "while a follower was slow", made: "follower slow", undone: "fast again",
+		sentence: "the round trips and the syncs of the follower that is nearest to the leader take 100 ms longer",
+		hold:     4 * time.Second, needsInjection: true, degrades: true, alone: true,
+	},
 	{name: "full-disk", clause: "when the leader's disk was full", sentence: "the leader's disk is full for a while; afterwards its replica is restarted if it has stopped", made: "leader's disk full", undone: "space again", hold: 4 * time.Second, needsInjection: true},
 	{name: "slow-network", clause: "when the network was slow", sentence: "every message between nodes takes 10 to 15 ms longer, and 1 % must be sent again", made: "network slow", undone: "fast again", hold: 4 * time.Second, needsInjection: true},
 	{name: "kill-plugin", clause: "when the leader's state machine was killed", sentence: "the process of the leader's state machine is killed; its node starts a new one", made: "state machine killed", undone: "", hold: 3 * time.Second},
@@ -62,7 +69,7 @@ var faultKinds = []faultKind{
 	{
 		name: loseSite, clause: "when the leader's site was lost", made: "site lost", undone: "restarted",
 		sentence: "each site in turn loses its power while it has the leader; without a layout, the leader's node does",
-		hold:     6 * time.Second, needsInjection: true, elects: true,
+		hold:     9 * time.Second, needsInjection: true, elects: true, // after a failed read, clients avoid their zone for 5 s
 		model: "The site's links fall silent, and its processes are killed. Unlike in a power cut, what they had not synced survives. " +
 			"A real router may also report the site as unreachable, which ends waits sooner.",
 	},
@@ -105,7 +112,7 @@ var faultKinds = []faultKind{
 
 // How slow the slow faults are. The descriptions above quote these values.
 const (
-	slowSync              = 100 * time.Millisecond
+	slowSync, slowTrip    = 100 * time.Millisecond, 100 * time.Millisecond
 	slowDelay, slowJitter = 10 * time.Millisecond, 5 * time.Millisecond
 	slowLoss              = 0.01
 )
@@ -191,6 +198,8 @@ const (
 	calmBefore  = 2 * time.Second
 	calmAfter   = time.Second
 	wholeWithin = 30 * time.Second
+	// settledFor is the end of a fault, in which its latency is measured.
+	settledFor = 2 * time.Second
 )
 
 // fault injects a fault and undoes it while the given client keeps working. It returns
@@ -210,15 +219,16 @@ func (s *stage) fault(ctx context.Context, kind trial, from Client) (FaultRound,
 // faultUnder is the method "fault" with a given load.
 func (s *stage) faultUnder(ctx context.Context, kind trial, cluster Breakable, from Client, keys *keyspace, offered Offered) (FaultRound, error) {
 	seen := newObserver(from, kind.faultKind, s.keys.work)
-	t := startTraffic(seen, keys, offered, fmt.Sprintf("%d.%s", s.turn, kind.name()))
-	h, marks, err := kind.make(ctx, cluster, t, seen)
+	t := startTraffic(seen, keys, offered, keys.work.Arrivals, fmt.Sprintf("%d.%s", s.turn, kind.name()))
+	did, err := kind.make(ctx, cluster, t, seen)
+	h := t.stop()
 	if err != nil || ctx.Err() != nil {
 		return FaultRound{}, err
 	}
 	faultAfter := seen.faultAt.Sub(t.began)
 	round := roundOf(h, faultAfter)
 	round.faultAt = seen.faultAt
-	for _, m := range marks {
+	for _, m := range did.marks {
 		round.Marks = append(round.Marks, Mark{AtS: m.at.Sub(seen.faultAt).Seconds(), What: m.what})
 	}
 	round.FirstWriteS, round.SilenceS = seen.outage(t.began.Add(h.took))
@@ -227,6 +237,9 @@ func (s *stage) faultUnder(ctx context.Context, kind trial, cluster Breakable, f
 	}
 	if kind.hold > 0 && kind.undone != "" {
 		round.Outlasted = round.isStoppedAt(round.Marks[1].AtS)
+	}
+	if clients := keys.work.clientsOf(kind); did.during != nil {
+		round.Before, round.During, round.Leader = did.before.latencies(clients), did.during.latencies(clients), did.leader
 	}
 	round.Problem = s.cluster.Trouble()
 	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), readBackWithin+opWithin)
@@ -262,14 +275,23 @@ type moment struct {
 	what string
 }
 
+// course is what happened in a trial.
+type course struct {
+	marks []moment
+	// before and during are for FaultRound.Before and During, and leader for FaultRound.Leader. "during" may be nil.
+	before, during *window
+	leader         string
+}
+
 // make runs the whole sequence: wait, inject the fault, hold it, undo it, and wait for the
-// cluster to recover. When it returns, the clients have stopped.
-func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer) (h totals, marks []moment, err error) {
-	defer func() { h = t.stopAfter(ctx, 0) }()
+// cluster to recover.
+func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer) (did course, err error) {
 	for until := time.Now().Add(wholeWithin); !seen.hears() && time.Now().Before(until) && notify.Sleep(ctx, 20*time.Millisecond); {
 	}
+	// At first the clients connect, and the fault catches the last operations.
+	did.before = t.watch(time.Now().Add(calmBefore/4), calmBefore/2)
 	if !notify.Sleep(ctx, calmBefore) {
-		return h, nil, nil
+		return did, nil
 	}
 	undo, err := c.Break(ctx, k.name(), seen.markFault)
 	defer func() {
@@ -280,37 +302,41 @@ func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer
 		}
 	}()
 	if err != nil {
-		return h, nil, fmt.Errorf("%s: %w", k.name(), err)
+		return did, fmt.Errorf("%s: %w", k.name(), err)
 	}
-	marks = []moment{{seen.faultAt, k.made}}
+	did.marks = []moment{{seen.faultAt, k.made}}
 	if k.hold > 0 {
 		seen.inPlace()
+		did.during = t.watch(time.Now().Add(k.hold-settledFor), settledFor)
 		if !k.wait(ctx, seen) {
-			return h, nil, nil
+			return did, nil
+		}
+		if sites, ok := c.(sited); ok && k.site != "" {
+			did.leader = sites.leaderSite(ctx)
 		}
 	}
 	if k.undone != "" {
-		marks = append(marks, moment{time.Now(), k.undone})
+		did.marks = append(did.marks, moment{time.Now(), k.undone})
 	}
 	if undo != nil {
 		err := undo(ctx)
 		undo = nil
 		if err != nil {
-			return h, nil, fmt.Errorf("undo %s: %w", k.name(), err)
+			return did, fmt.Errorf("undo %s: %w", k.name(), err)
 		}
 	}
 	whole, cancel := context.WithTimeout(ctx, wholeWithin)
 	defer cancel()
 	if err := c.Whole(whole); err != nil {
-		return h, nil, fmt.Errorf("%s: the group did not recover: %w", k.name(), err)
+		return did, fmt.Errorf("%s: the group did not recover: %w", k.name(), err)
 	}
 	if k.hold > 0 {
-		marks = append(marks, moment{time.Now(), "all have caught up"})
+		did.marks = append(did.marks, moment{time.Now(), "all have caught up"})
 	}
 	if !k.brief {
 		notify.Sleep(ctx, calmAfter)
 	}
-	return h, marks, nil
+	return did, nil
 }
 
 // wait returns when the fault has lasted long enough. It returns false if ctx ends first.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,7 @@ var agentFaults = map[string]func(*targets, context.Context) (undoFunc, error){
 	"cut-leader":      (*targets).cut,
 	"cut-one-way":     (*targets).blockIncoming,
 	"slow-disk":       (*targets).slowDisk,
+	"slow-follower":   (*targets).slowFollower,
 	"full-disk":       (*targets).fullDisk,
 	"slow-network":    (*targets).slowNetwork,
 	"kill-plugin":     (*targets).killPlugin,
@@ -164,6 +166,17 @@ func (v *targets) slowDisk(context.Context) (undoFunc, error) {
 	v.onFault()
 	err := v.setDisk(v.leader, slowSync)
 	return func(context.Context) error { return v.setDisk(v.leader, 0) }, err
+}
+
+func (v *targets) slowFollower(context.Context) (undoFunc, error) {
+	slow := v.follower
+	if l := v.work.Layout; l != nil {
+		near := v.nodesIn(l.topology().NearestFollower(v.siteOf(v.leader)))
+		slow = near[slices.IndexFunc(near, func(n *dev.Node) bool { return n != v.leader })]
+	}
+	v.onFault()
+	err := errors.Join(v.setDisk(slow, slowSync), v.setDistances(slow))
+	return func(context.Context) error { return errors.Join(v.setDisk(slow, 0), v.setDistances(nil)) }, err
 }
 
 func (v *targets) fullDisk(context.Context) (undoFunc, error) {

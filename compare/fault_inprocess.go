@@ -25,13 +25,13 @@ func (p InProcess) suffers(fault string, _ Work) string {
 	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine",
 		"forget-connections", "lose-long-packets", "narrow-leader", "flap-leader":
 		return ""
-	case "slow-disk":
+	case "slow-disk", "slow-follower":
 		if p.Driver.Features.DiskFaults {
 			return ""
 		}
 		return "it does not support engine.DiskFaults"
 	}
-	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, " +
+	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-follower, slow-network, " +
 		"transfer, switch-engine, power-cut, forget-connections, lose-long-packets, narrow-leader or flap-leader"
 }
 
@@ -74,6 +74,10 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 		}
 	case "slow-disk":
 		leader.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync, IOPS: c.work.IOPS})
+	case "slow-follower":
+		follower.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync, IOPS: c.work.IOPS})
+		link.Delay += slowTrip // all of it on the way to the follower
+		c.links(follower, link)
 	case "forget-connections":
 		for _, n := range c.nodes {
 			for _, o := range c.others(n) {

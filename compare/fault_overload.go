@@ -40,7 +40,7 @@ type Spike struct {
 
 // overload measures the capacity, and then exceeds it beside a light load.
 func (s *stage) overload(ctx context.Context, kind trial, from Client) (FaultRound, error) {
-	h := startTraffic(from, s.keys, Offered{Clients: capacityClients}, "").stopAfter(ctx, capacityLasts+4*s.keys.work.leeway())
+	h := startTraffic(from, s.keys, Offered{Clients: capacityClients}, "", "").stopAfter(ctx, capacityLasts+4*s.keys.work.leeway())
 	if ctx.Err() != nil {
 		return FaultRound{}, nil
 	} else if h.done == 0 {

@@ -14,6 +14,8 @@ const (
 	Promises Topic = "promises"
 	// Places: the latency for each place of the leader, if the work has a layout.
 	Places Topic = "places"
+	// Voters: three voters against five, if the work has a layout. It is calculated, not measured.
+	Voters Topic = "voters"
 	// Losses: what the loss of each site costs, if the work has a layout.
 	Losses Topic = "losses"
 	// Throughput of closed loops.
@@ -35,10 +37,16 @@ const (
 // Finding is the conclusion of one section.
 type Finding struct {
 	Topic Topic
-	// Name is the fault's name, for Outages. For Least it names the load that Text is about.
+	// Name is the fault's name, for Outages. For Least without a layout, it names the load that Text is about.
 	Name string
 	// Text is one sentence for people, as plain text.
 	Text string
+	// Notes explain Text.
+	Notes []string
+	// Head and Rows are a table of the figures behind Text, unless Rows is empty. If Head begins with two empty
+	// texts, each row begins with what was measured and an engine.
+	Head []string
+	Rows [][]string
 	// Bad is true if an engine broke a promise.
 	Bad bool
 	// Standings are the rankings behind the sentence.
@@ -123,7 +131,7 @@ type judge struct {
 func Judge(r *Result) []Finding {
 	j := judge{r, Wrong(r)}
 	out := []Finding{j.promises()}
-	for _, f := range []func() (Finding, bool){j.leaderPlaces, j.losses, j.throughput, j.rates, j.slowAnswers, j.againstLeast} {
+	for _, f := range []func() (Finding, bool){j.leaderPlaces, j.voterCounts, j.losses, j.throughput, j.rates, j.slowAnswers, j.againstLeast} {
 		if found, ok := f(); ok {
 			out = append(out, found)
 		}
@@ -159,14 +167,18 @@ type Where struct {
 // Verdicts returns the verdicts of all rounds: of placements, loads, faults and power cuts.
 func Verdicts(r *Result) []Where {
 	var out []Where
+	placed := map[float64]bool{} // by Round.BeganS
 	for _, p := range r.Placements {
 		for _, round := range p.Rounds {
 			out = append(out, Where{round.Verdict, p.Engine, p.At(), round.Done})
+			placed[round.BeganS] = true
 		}
 	}
 	for _, l := range r.Loads {
 		for _, round := range l.Rounds {
-			out = append(out, Where{round.Verdict, l.Engine, l.At(), round.Done})
+			if !r.isPlaced(l.offered()) || !placed[round.BeganS] { // Config.Auto can add rounds of its own to that load
+				out = append(out, Where{round.Verdict, l.Engine, l.At(), round.Done})
+			}
 		}
 	}
 	for _, f := range r.Faults {
@@ -200,6 +212,8 @@ func (l Load) Believed(figure func(Round) float64) []float64 {
 	}
 	return out
 }
+
+func (l Load) offered() Offered { return Offered{l.Clients, l.Rate} }
 
 // keptMin is the share of an offered rate that an engine must reach to keep up.
 const keptMin = 0.99

@@ -51,8 +51,8 @@ func TestSentences(t *testing.T) {
 		{"seen once", planted.Two, quiet, compare.Recoveries, "", []string{"vsr", "by its log and as a new replica"}},
 		{"equal", twins, quiet, compare.Throughput, "", []string{"are equal in throughput at 1 and 64 clients: no difference beyond the noise, 1.0"}},
 		{"noisy", twins, noisy, compare.Throughput, "", []string{"No clear winner between", "in throughput", "the noise hides differences of up to"}},
-		{"one round", planted.Two, once, compare.Throughput, "", []string{"vsr is ahead", "times raft's throughput."}},
-		{"a tie in one round", twins, tie, compare.SlowAnswers, "", []string{"raft and twin are equal in p99 at 1 and 64 clients."}},
+		{"one round", planted.Two, once, compare.Throughput, "", []string{"No clear winner", "after a single round, which favoured vsr", "times raft's throughput."}},
+		{"a tie in one round", twins, tie, compare.SlowAnswers, "", []string{"raft and twin were equal in p99 at 1 and 64 clients, in a single round."}},
 		{"one engine", planted.Two[1:], quiet, compare.Throughput, "", []string{"vsr at 64 clients: ", "operations a second."}},
 		{"four", planted.Four, quiet, compare.Throughput, "", []string{"vsr is ahead", "times raft's throughput"}},
 	} {

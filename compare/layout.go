@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,8 @@ type Site struct {
 	Nodes int `json:"nodes"`
 	// Clients is true if clients are there. At least one site must have some.
 	Clients bool `json:"clients,omitempty"`
+	// ClientPercent is their percentage of all operations. The sites with clients for which it is 0 share the rest equally.
+	ClientPercent float64 `json:"client_percent,omitempty"`
 	// Standby is true if the site's replicas are learners. All other replicas vote.
 	Standby bool `json:"standby,omitempty"`
 }
@@ -138,6 +141,8 @@ func (l *Layout) checkSites() error {
 			return fmt.Errorf("site %s is named twice", s.Name)
 		case s.Nodes < 0 || s.Nodes > layoutNodesMax:
 			return fmt.Errorf("site %s has %d nodes: expected 0 to %d", s.Name, s.Nodes, layoutNodesMax)
+		case !(s.ClientPercent >= 0 && s.ClientPercent <= 100) || s.ClientPercent > 0 && !s.Clients:
+			return fmt.Errorf("site %s sends %g %% of the operations: expected up to 100 %%, and clients there", s.Name, s.ClientPercent)
 		case s.Nodes == 0 && s.Standby:
 			return fmt.Errorf("the standby %s has no nodes", s.Name)
 		case s.Nodes == 0 && !s.Clients:
@@ -154,7 +159,25 @@ func (l *Layout) checkSites() error {
 	case len(l.clientSites()) == 0:
 		return errors.New("no site has clients")
 	}
+	const rounding = 1.5 // three times 33 % are all
+	switch given, others := l.givenPercent(); {
+	case others > 0 && given >= 100:
+		return fmt.Errorf("the clients' shares add up to %g %%, which leaves nothing for the sites without one", given)
+	case others == 0 && math.Abs(given-100) > rounding:
+		return fmt.Errorf("the clients' shares add up to %g %%: expected 100 %%, or further sites without a share, which get the rest", given)
+	}
 	return nil
+}
+
+// givenPercent returns the sum of Site.ClientPercent, and the number of sites with clients that have none.
+func (l *Layout) givenPercent() (sum float64, others int) {
+	for _, s := range l.Sites {
+		sum += s.ClientPercent
+		if s.Clients && s.ClientPercent == 0 {
+			others++
+		}
+	}
+	return sum, others
 }
 
 // String describes the layout in one phrase. Layouts that differ in more than their order have different phrases.
@@ -162,7 +185,7 @@ func (l *Layout) String() string {
 	if l == nil {
 		return "none"
 	}
-	var sites, trips []string
+	var sites, trips, clients []string
 	for _, s := range l.Sites {
 		switch {
 		case s.Standby:
@@ -174,8 +197,15 @@ func (l *Layout) String() string {
 	for _, r := range l.RoundTrips {
 		trips = append(trips, fmt.Sprintf("%s-%s %s ms", r.A, r.B, strconv.FormatFloat(r.US/1e3, 'f', -1, 64)))
 	}
+	given, _ := l.givenPercent()
+	for _, site := range l.clientSites() {
+		if given > 0 {
+			site += " (" + figure.Percent(l.ShareOf(site)) + ")"
+		}
+		clients = append(clients, site)
+	}
 	return fmt.Sprintf("%s (round trips: %s; clients in %s)",
-		figure.List(sites), cmp.Or(strings.Join(trips, ", "), "none"), figure.List(l.clientSites()))
+		figure.List(sites), cmp.Or(strings.Join(trips, ", "), "none"), figure.List(clients))
 }
 
 // withLayout returns the work with as many nodes as its layout has.

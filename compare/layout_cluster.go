@@ -6,23 +6,25 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/lab/topology"
 	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // sited is a Cluster that runs on a Layout.
 type sited interface {
-	// clientIn returns a new client in a site.
-	clientIn(site string) (Client, error)
+	// clientsIn returns a new client that sends each site's share of the operations from there.
+	clientsIn(sites []topology.Clients) (Client, error)
 	// leadFrom moves the leadership to a site, unless it is there.
 	leadFrom(ctx context.Context, site string) error
-	// leaderSite returns where the leader is now.
-	leaderSite(ctx context.Context) (string, error)
+	// leaderSite returns where the leader is now, or "" if there is none.
+	leaderSite(ctx context.Context) string
 }
 
 // gossipTiming returns a setting under which gossip takes no distant node for dead. "local" waits 500 ms for an answer.
@@ -76,7 +78,21 @@ func (c *agentCluster) spreadOut(ctx context.Context) error {
 		c.clientLinks[s.Name] = streamnet.NewFaults()
 	}
 	c.setClientLinks(nil)
-	return c.nodes.SetDistances(func(a, b *dev.Node) time.Duration { return micros(l.RTTus(c.siteOf(a), c.siteOf(b))) })
+	return c.setDistances(nil)
+}
+
+// setDistances gives each pair of nodes the round trip of the layout, if there is one. Those of a slow node, which may
+// be nil, are longer.
+func (c *agentCluster) setDistances(slow *dev.Node) error {
+	return c.nodes.SetDistances(func(a, b *dev.Node) (d time.Duration) {
+		if l := c.work.Layout; l != nil {
+			d = micros(l.RTTus(c.siteOf(a), c.siteOf(b)))
+		}
+		if a == slow || b == slow {
+			d += slowTrip
+		}
+		return d
+	})
 }
 
 // makeStandby does what an operator would do: it starts the standby's nodes when the others have founded the cluster.
@@ -123,7 +139,46 @@ func (c *agentCluster) setClientLinks(cut []*dev.Node) {
 	}
 }
 
-// clientIn implements sited. The client names its zone, so it reads from a replica there if it can.
+// clientsIn implements sited.
+func (c *agentCluster) clientsIn(sites []topology.Clients) (Client, error) {
+	out := &spreadClient{sites: sites}
+	for _, s := range sites {
+		one, err := c.clientIn(s.Site)
+		if err != nil {
+			return nil, errors.Join(err, out.Close())
+		}
+		out.clients = append(out.clients, one)
+	}
+	return out, nil
+}
+
+// spreadClient has a client in each of several sites.
+type spreadClient struct {
+	sites   []topology.Clients
+	clients []Client
+	sent    atomic.Uint64
+}
+
+// Do implements Client. Steps of the golden ratio give each site its share of even a few operations.
+func (c *spreadClient) Do(ctx context.Context, op Op) (Answer, error) {
+	at, i := float64(c.sent.Add(1)*0x9e3779b97f4a7c15)/(1<<64), 0
+	for ; i < len(c.sites)-1 && at >= c.sites[i].Share; i++ {
+		at -= c.sites[i].Share
+	}
+	a, err := c.clients[i].Do(ctx, op)
+	a.site = c.sites[i].Site
+	return a, err
+}
+
+// Close implements Client.
+func (c *spreadClient) Close() (err error) {
+	for _, one := range c.clients {
+		err = errors.Join(err, one.Close())
+	}
+	return err
+}
+
+// clientIn returns a new client in a site. It names its zone, so it reads from a replica there if it can.
 func (c *agentCluster) clientIn(site string) (Client, error) {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return c.clientLinks[site].Dial(ctx, engine.NodeID(addr), func(ctx context.Context) (net.Conn, error) {
@@ -155,13 +210,23 @@ func (c *agentCluster) leadFrom(ctx context.Context, site string) error {
 	return nil
 }
 
-// leaderSite implements sited.
-func (c *agentCluster) leaderSite(ctx context.Context) (string, error) {
-	v, err := c.targets(ctx)
-	if err != nil {
-		return "", err
+// leaderSite implements sited. It asks each node only about itself, so it waits for none that is lost.
+func (c *agentCluster) leaderSite(ctx context.Context) (site string) {
+	ctx, cancel := context.WithTimeout(ctx, opWithin)
+	defer cancel()
+	var term uint64
+	for _, n := range c.nodes.Nodes {
+		if n.Ended() {
+			continue
+		}
+		s, _ := n.RPC().GroupStatus(ctx, &pb.GroupStatusRequest{Group: groupName, Local: true})
+		for _, r := range s.GetReplicas() {
+			if r.GetLeader() == r.GetNode() && r.GetTerm() >= term {
+				site, term = c.siteOf(n), r.GetTerm()
+			}
+		}
 	}
-	return c.siteOf(v.leader), nil
+	return site
 }
 
 // loseSite is a power cut. The site's links are cut before its nodes are killed, so nobody gets a reset.

@@ -2,142 +2,105 @@ package compare
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
-// The load under which the places of the leader are measured. It is light, so that it shows distances and no queues.
-// The clients' sites share it equally, and its operations start at random times.
-const placementRate, placementReadPercent = 300, 50
+// lightRate is the load of a layout that is given none. It shows distances and no queues.
+const lightRate = 300
 
-// placements measures the latency from the clients' sites, once for each place of the leader.
+// placementLoad returns the load under which the places of the leader are compared, and its arrivals.
+func (c *Config) placementLoad() (o Offered, arrivals string) {
+	if len(c.Loads) > 0 {
+		return c.Loads[0], c.Work.Arrivals
+	}
+	return Offered{Rate: lightRate}, Random
+}
+
+// otherLoads returns the loads that the placements do not measure.
+func (c *Config) otherLoads() []Offered {
+	if c.Work.Layout != nil && len(c.Loads) > 0 {
+		return c.Loads[1:]
+	}
+	return c.Loads
+}
+
+// placements runs one round for each place of the leader.
 func (r *run) placements(ctx context.Context, s *stage) error {
 	if r.Work.Layout == nil {
 		return nil
 	}
-	var clients []Client
-	for _, site := range r.Work.Layout.clientSites() {
-		c, err := s.sites.clientIn(site)
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		clients = append(clients, c)
-	}
-	w := r.Work
-	w.Mix, w.ReadPercent, w.Arrivals = "", placementReadPercent, Random
-	keys := newKeyspace(w, r.Commands, r.Queries...)
-	for _, leader := range w.Layout.places() {
-		if err := r.placement(ctx, s, leader, clients, keys); err != nil || ctx.Err() != nil {
+	for _, leader := range r.Work.Layout.places() {
+		err := r.placement(ctx, s, leader)
+		if err != nil || ctx.Err() != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// placement runs one round with the leader in a site, and checks the history of all clients together.
-func (r *run) placement(ctx context.Context, s *stage, leader string, clients []Client, keys *keyspace) error {
+func (r *run) placement(ctx context.Context, s *stage, leader string) error {
+	o, arrivals := r.placementLoad()
 	at := Placement{Leader: leader}.At()
 	r.doing("%s: %s", s.engine, at)
-	if err := s.sites.leadFrom(ctx, leader); err != nil {
+	round, ok, err := r.round(ctx, s, o, arrivals, leader)
+	if !ok {
 		return err
-	}
-	seed := fmt.Sprintf("%d.%s", s.turn, at)
-	trafficFrom(ctx, clients, keys, "w"+seed, r.Work.placementWarmUp())
-	round := PlacementRound{BeganS: time.Since(r.result.Started).Seconds(), Errors: map[string]int64{}}
-	all, seen := trafficFrom(ctx, clients, keys, seed, r.Work.roundLength())
-	if ctx.Err() != nil {
-		return nil
-	}
-	e := r.result.Engines[position(r.result, s.engine)]
-	for i, site := range r.Work.Layout.clientSites() {
-		h := all[i]
-		from := SiteLatency{Site: site, Writes: figuresOf(h.writes), Reads: figuresOf(h.reads)}
-		from.LeastWriteUS, from.LeastReadUS = leastFrom(r.Work, r.result.Host, e, leader, site)
-		round.From, round.Done = append(round.From, from), round.Done+h.done
-		addCounts(round.Errors, h.errors)
-	}
-	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), readBackWithin+opWithin)
-	defer cancel()
-	round.Verdict = seen.verdict(late, s.client)
-	trouble := s.cluster.Trouble()
-	if round.Problem = trouble; trouble == "" {
-		if now, _ := s.sites.leaderSite(late); now != leader {
-			round.Problem = "the leader did not stay in " + leader
-		}
 	}
 	if failed := total(round.Errors); failed > 0 {
 		r.problem("engine %s, %s: %s failed, which the latencies leave out", s.engine, at, english.Plural(int(failed), "operation", ""))
 	}
-	p := r.placementOf(s.engine, leader)
+	p := r.placementOf(s.engine, leader, o)
 	p.Rounds = append(p.Rounds, round)
-	r.found("%s: %s: %s", s.engine, at, round.brief())
-	r.advance(r.Work.placementTakes())
-	if round.Problem != "" {
-		r.problem("engine %s: a round is not counted, because %s", s.engine, round.Problem)
+	if len(r.Loads) > 0 && leader == r.Work.home() {
+		load := r.loadOf(s.engine, o)
+		load.Rounds = append(load.Rounds, round)
 	}
-	if trouble != "" {
-		return errors.New("the rest of this turn was skipped")
-	}
-	return nil
-}
-
-// placementWarmUp leaves the clients the time to connect, and to find the leader.
-func (w Work) placementWarmUp() time.Duration { return w.warmUp() + 2*w.leeway() }
-
-// trafficFrom sends the load of a placement for a while. It returns the totals of each client, and their common witness.
-func trafficFrom(ctx context.Context, clients []Client, keys *keyspace, seed string, length time.Duration) ([]totals, *witness) {
-	offered := Offered{Rate: placementRate / float64(len(clients))}
-	seen := newWitness(0, keys)
-	out := make([]totals, len(clients))
-	var all sync.WaitGroup
-	for i, c := range clients {
-		all.Go(func() {
-			t := newTraffic(c, keys, offered, fmt.Sprint(seed, i))
-			t.start(seen)
-			notify.Sleep(ctx, length)
-			out[i] = t.stop()
-		})
-	}
-	all.Wait()
-	return out, seen
+	r.found("%s: %s: %s", s.engine, at, round.briefBySite())
+	return err
 }
 
 // placementOf returns the results of an engine with its leader in a site. If there are none yet, it adds empty ones.
-func (r *run) placementOf(engine, leader string) *Placement {
+func (r *run) placementOf(engine, leader string, o Offered) *Placement {
 	for i := range r.result.Placements {
 		if p := &r.result.Placements[i]; p.Engine == engine && p.Leader == leader {
 			return p
 		}
 	}
-	r.result.Placements = append(r.result.Placements, Placement{Engine: engine, Leader: leader})
+	r.result.Placements = append(r.result.Placements, Placement{Engine: engine, Leader: leader, Clients: o.Clients, Rate: o.Rate})
 	return &r.result.Placements[len(r.result.Placements)-1]
 }
 
-func (r *PlacementRound) brief() string {
+func (r *Round) briefBySite() string {
 	var parts []string
 	for _, from := range r.From {
-		took := "no answer"
-		if from.Writes != nil {
-			took = figure.Micros(from.Writes.P50us)
-		}
-		parts = append(parts, took+" from "+from.Site)
+		parts = append(parts, showP50(from.Writes)+"/"+showP50(from.Reads)+" from "+from.Site)
 	}
-	return "p50 of writes " + strings.Join(parts, ", ") + r.Verdict.warning()
+	return "p50 of writes/reads " + strings.Join(parts, ", ") + r.Verdict.warning()
 }
 
-// goHome brings the leader to where the stage's client is, if the cluster has a layout.
-func (s *stage) goHome(ctx context.Context) error {
+func showP50(l *Latency) string {
+	if l == nil {
+		return "-"
+	}
+	return figure.Micros(l.P50us)
+}
+
+// home returns Work.home, or "" without a layout.
+func (s *stage) home() string {
 	if s.sites == nil {
+		return ""
+	}
+	return s.keys.work.home()
+}
+
+// leadFrom moves the leader to a site, unless that is "".
+func (s *stage) leadFrom(ctx context.Context, site string) error {
+	if site == "" {
 		return nil
 	}
-	return s.sites.leadFrom(ctx, s.keys.work.Layout.home())
+	return s.sites.leadFrom(ctx, site)
 }

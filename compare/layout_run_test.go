@@ -70,7 +70,7 @@ func measured(t *testing.T, r *compare.Result, reaches int) error {
 
 // TestLayout_extended: the distances apply between nodes and to clients, wherever the leader is.
 func TestLayout_extended(t *testing.T) {
-	c := compare.Config{Contestants: agents(t, "vsr")}
+	c := compare.Config{Contestants: agents(t, "vsr"), Work: compare.Work{ReadPercent: 50}}
 	c.Work.Layout = &compare.Layout{
 		Sites: []compare.Site{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1, Clients: true}, {Name: "office", Clients: true}},
 		RoundTrips: []compare.RoundTrip{
@@ -86,7 +86,7 @@ func TestLayout_extended(t *testing.T) {
 // TestLossOfSites_alone needs a quiet computer, like TestFaults_alone. The group must go on without each site that has no
 // majority, also without its standby.
 func TestLossOfSites_alone(t *testing.T) {
-	c := compare.Config{Contestants: agents(t, "raft", "vsr"), Faults: []string{"lose-site"}, Work: compare.Work{RoundS: 1}}
+	c := compare.Config{Contestants: agents(t, "raft", "vsr"), Faults: []string{"lose-site"}, Work: compare.Work{RoundS: 1, ReadPercent: 50}}
 	c.Work.Layout = &compare.Layout{
 		Sites: []compare.Site{{Name: "east", Nodes: 2, Clients: true}, {Name: "west", Nodes: 1}, {Name: "far", Nodes: 2, Standby: true}},
 		RoundTrips: []compare.RoundTrip{
@@ -105,10 +105,29 @@ func TestLossOfSites_alone(t *testing.T) {
 		if east || len(west.Rounds) != 1 || len(far.Rounds) != 1 || west.Outlasted()+far.Outlasted() > 0 {
 			t.Fatalf("%s: the loss of east was injected: %v; %+v; %+v; %q", e.Name, east, west, far, r.Problems)
 		}
+		if r := west.Rounds[0]; r.Leader != "east" || len(r.During) != 1 || r.During[0].Writes == nil || r.During[0].Writes.P50us < 2000 {
+			t.Errorf("%s, without west: the leader is in %q, and the clients saw %+v", e.Name, r.Leader, r.During)
+		}
 		// No reset may tell the others of the loss, so they must wait for a timeout.
 		if s := west.Rounds[0].FirstWriteS; s < 0.4 {
 			t.Errorf("%s: a write %g s after the leader's site fell silent", e.Name, s)
 		}
+	}
+}
+
+// TestSlowFollower_long: without its nearest follower, a leader must wait for the far one. A busy computer only adds to that.
+func TestSlowFollower_long(t *testing.T) {
+	c := compare.Config{Contestants: agents(t, "vsr"), Faults: []string{"slow-follower"}, Loads: []compare.Offered{{Rate: 100}}, Work: compare.Work{RoundS: 1.5}}
+	c.Work.Layout = &compare.Layout{
+		Sites:      []compare.Site{{Name: "east", Nodes: 2, Clients: true}, {Name: "west", Nodes: 1}},
+		RoundTrips: []compare.RoundTrip{{A: "east", B: "west", US: 60_000}},
+	}
+	r := runChecked(t, c)
+	if len(r.Faults) != 1 || len(r.Loads) != 1 || r.Placements[0].Rate != 100 {
+		t.Fatalf("%+v; %q", r.Placements, r.Problems)
+	}
+	if writes := r.Faults[0].Rounds[0].During[0].Writes; writes == nil || writes.P50us < 60_000 {
+		t.Errorf("writes took %+v", writes)
 	}
 }
 

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/lab/topology"
 )
 
 // layoutOf makes a layout from "east=2 west=2* office=0" and "east-west=12", in milliseconds. A star marks the standby.
@@ -33,47 +35,48 @@ func twoAndASmallThird() *Layout {
 	return layoutOf("east=2 west=2 small=1", "east-west=12 east-small=40 west-small=35")
 }
 
-func TestLeastLatencyOfALayout(t *testing.T) {
-	equal := layoutOf("a=1 b=1 c=1", "a-b=20 a-c=20 b-c=20")
-	standby := layoutOf("east=3 west=3* office=0", "east-east=1 east-west=30 east-office=5 west-office=28")
-	for _, c := range []struct {
-		what           string
-		l              *Layout
-		leader, client string
-		want           [4]float64 // a write, and a linearizable, a leader's and a stale read
-	}{
-		{"equal distances", equal, "a", "a", [4]float64{20, 20, 0, 0}},
-		{"a follower and the leader are enough for a read", equal, "a", "b", [4]float64{40, 20, 20, 0}},
-		{"the nearest majority", twoAndASmallThird(), "east", "east", [4]float64{12, 12, 0, 0}},
-		{"from the small site", twoAndASmallThird(), "east", "small", [4]float64{52, 40, 40, 0}},
-		{"the small site leads", twoAndASmallThird(), "small", "west", [4]float64{70, 35, 35, 0}},
-		{"a majority at home", layoutOf("a=2 b=1", "a-b=20"), "a", "a", [4]float64{0, 0, 0, 0}},
-		{"half of the voters can read, but not write", layoutOf("a=2 b=2", "a-b=20"), "a", "a", [4]float64{20, 0, 0, 0}},
-		{"nothing waits for a standby", standby, "east", "east", [4]float64{2, 1, 1, 1}},
-		{"a standby answers only stale reads", standby, "east", "west", [4]float64{31, 30, 30, 0}},
-		{"a site without nodes", standby, "east", "office", [4]float64{6, 5, 5, 5}},
-		{"the way by the leader is shorter", layoutOf("a=1 b=1 x=0", "a-b=10 a-x=10 b-x=100"), "a", "x", [4]float64{20, 10, 10, 10}},
-		{"also for a read", layoutOf("a=1 b=2 x=0", "a-b=10 a-x=10 b-x=100"), "a", "x", [4]float64{20, 20, 10, 10}},
-		{"one node", layoutOf("a=1 x=0", "a-x=7"), "a", "x", [4]float64{7, 7, 7, 7}},
-	} {
-		got := [4]float64{c.l.leastWriteUS(c.leader, c.client) / 1000}
-		for i, level := range []string{"linearizable", "leader", "stale"} {
-			got[i+1] = c.l.leastReadUS(c.leader, c.client, level) / 1000
-		}
-		if got != c.want {
-			t.Errorf("%s: %v ms, expected %v", c.what, got, c.want)
+func TestHomeFollowsTheClients(t *testing.T) {
+	w := Work{Layout: twoAndASmallThird()}
+	if got := w.home(); got != "west" {
+		t.Errorf("with clients everywhere: %s", got)
+	}
+	w.Layout.Sites[0].ClientPercent = 70
+	if got := w.home(); got != "east" || math.Abs(w.Layout.ShareOf("small")-0.15) > 1e-9 {
+		t.Errorf("with most clients in east: %s; %s", got, w.Layout)
+	}
+}
+
+// answering is a client that answers everything at once.
+type answering struct{}
+
+func (answering) Do(context.Context, Op) (Answer, error) { return Answer{}, nil }
+func (answering) Close() error                           { return nil }
+
+func TestSitesSendTheirShares(t *testing.T) {
+	c := &spreadClient{sites: []topology.Clients{{Site: "a", Share: 0.7}, {Site: "b", Share: 0.2}, {Site: "c", Share: 0.1}}}
+	c.clients = slices.Repeat([]Client{answering{}}, 3)
+	sent := map[string]float64{}
+	for range 100 {
+		a, _ := c.Do(t.Context(), Op{})
+		sent[a.site]++
+	}
+	for _, s := range c.sites {
+		if math.Abs(sent[s.Site]-100*s.Share) > 1.5 {
+			t.Errorf("of 100 operations: %v", sent)
 		}
 	}
 }
 
-func TestHomeFollowsTheClients(t *testing.T) {
-	l := twoAndASmallThird()
-	if got := l.home(); got != "west" {
-		t.Errorf("with clients everywhere: %s", got)
+func TestWindowHasTheOperationsThatWereDueInIt(t *testing.T) {
+	from := time.Now()
+	w := new(traffic).watch(from, time.Second)
+	for _, ms := range []time.Duration{-1, 0, 999, 1000} {
+		w.add(source{"a", true}, from.Add(ms*time.Millisecond), (ms+2)*time.Microsecond)
 	}
-	l.Sites[1].Clients, l.Sites[2].Clients = false, false
-	if home, from := l.home(), l.survivor("east"); home != "east" || from != "west" || l.survivor("west") != "east" {
-		t.Errorf("with clients in east: the home is %s, and its loss is watched from %s", home, from)
+	w.add(source{"b", false}, from, time.Hour)
+	got := w.latencies([]topology.Clients{{Site: "a"}, {Site: "b"}})
+	if a, b := got[0], got[1]; a.Writes.P50us != 2 || a.Writes.MaxUS != 1001 || a.Reads != nil || b.Writes != nil || b.Reads.P50us < latencyMaxUS {
+		t.Errorf("%+v, %+v", a.Writes, b.Reads)
 	}
 }
 
@@ -145,7 +148,7 @@ func TestTimeOfAComparison(t *testing.T) {
 		t.Fatal(err)
 	}
 	fixed := 2 * 3 * (3*5*time.Second + 2*3*(calmBefore+faultNamed(loseSite).hold+calmAfter))
-	if d := c.takes(); d < fixed || d > 15*time.Minute || !strings.Contains(c.announcement(), "about 10 minutes") {
+	if d := c.takes(); d < fixed || d > 15*time.Minute || !strings.Contains(c.announcement(), "about 11 minutes") {
 		t.Errorf("%s, of which %s are fixed: %s", d, fixed, c.announcement())
 	}
 }

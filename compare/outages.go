@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/diarchy/diarchy/compare/internal/excess"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
@@ -25,6 +26,23 @@ func (f Fault) Outage() (seconds []float64, never int) {
 		}
 	}
 	return seconds, never
+}
+
+// Pause formats the typical time without writes. Every table, chart and sentence shows this figure.
+func (f Fault) Pause() string {
+	seconds, never := f.Outage()
+	if never > 0 {
+		return fmt.Sprintf("never (%d×)", never)
+	}
+	return figure.Seconds(Typical(seconds))
+}
+
+// latencies returns the function meanUS of each round, before the fault and at its end.
+func (f Fault) latencies(readPercent float64) (before, during []float64) {
+	for _, r := range f.Rounds {
+		before, during = append(before, meanUS(r.Before, readPercent)...), append(during, meanUS(r.During, readPercent)...)
+	}
+	return before, during
 }
 
 // Outlasted returns the number of rounds in which writes did not go on while the fault lasted.
@@ -116,6 +134,9 @@ func (j judge) outage(name string) Finding {
 		return j.spikes()
 	}
 	out := Finding{Topic: Outages, Name: name}
+	if trialNamed(name).site == "" { // the loss of a site has these figures under Losses
+		out.Head, out.Rows = j.latencyTable(name)
+	}
 	var entries []entry
 	var kept, dead, outlasted []string
 	longest, stalls := 0.0, ""
@@ -155,6 +176,9 @@ func (j judge) outage(name string) Finding {
 	default:
 		out.Text = inOrder("acknowledges writes again ", "after ", entries, out.Standings)
 	}
+	if trialNamed(name).degrades {
+		out.Text = strings.TrimSpace(j.degradation(name) + " " + out.Text)
+	}
 	out.Text += stalls
 	if len(outlasted) > 0 {
 		out.Text += " Writes went on only when the fault was ended " + figure.List(outlasted) + "."
@@ -163,6 +187,54 @@ func (j judge) outage(name string) Finding {
 		out.Text = strings.TrimSpace(figure.List(dead) + ". " + out.Text)
 	}
 	return out
+}
+
+// degradation compares each engine's latency at the end of a fault with that before it.
+func (j judge) degradation(name string) string {
+	var parts []string
+	for _, f := range j.Faults {
+		before, during := f.latencies(j.Work.ReadPercent)
+		if f.Name != name || j.wrong[f.Engine] || len(before) == 0 || len(during) == 0 {
+			continue
+		}
+		r, change := RatioOf(during, before), "no clear change"
+		if r.Outcome() == Different {
+			change = figure.Times(r.Times) + " times as long"
+		}
+		parts = append(parts, fmt.Sprintf("%s instead of %s with %s (%s)", showTypical(during), showTypical(before), f.Engine, change))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "At " + Offered{Rate: faultRate}.String() + ", " + trialNamed(name).clause + ", " + j.Work.meanName() + " took " + figure.List(parts) + "."
+}
+
+// latencyTable has the latencies of each site's clients before a fault, and at its end.
+func (j judge) latencyTable(name string) (head []string, rows [][]string) {
+	for _, c := range j.Work.clientsOf(trial{}) {
+		for _, f := range j.Faults {
+			var before, during []SiteLatency
+			for _, r := range f.Rounds {
+				before, during = append(before, fromSite(r.Before, c.Site)...), append(during, fromSite(r.During, c.Site)...)
+			}
+			if f.Name != name || len(before) == 0 || len(during) == 0 {
+				continue
+			}
+			row := []string{strings.TrimSuffix("clients in "+c.Site, " in "), f.Engine}
+			w0, r0 := excessesOf("", "", before, excess.Evidence{})
+			w1, r1 := excessesOf("", "", during, excess.Evidence{})
+			row = append(row, w0.Show(w0.P50us), w1.Show(w1.P50us), w1.Show(w1.P99us))
+			if j.Work.hasReads() {
+				row = append(row, r0.Show(r0.P50us), r1.Show(r1.P50us), r1.Show(r1.P99us))
+			}
+			rows = append(rows, row)
+		}
+	}
+	head = []string{"", "", "write p50 before", "write p50 during", "write p99 during"}
+	if j.Work.hasReads() {
+		head = append(head, "read p50 before", "read p50 during", "read p99 during")
+	}
+	return head, rows
 }
 
 // inOrder lists the engines' times, the shortest first: "vsr VERB after 0.3 s, raft after
@@ -177,6 +249,8 @@ func inOrder(verb, preposition string, entries []entry, standings []Standing) st
 	text := strings.Join(parts, ", ")
 	for _, s := range standings {
 		switch s.Outcome {
+		case TooFew:
+			text += ", in a single round"
 		case TooNoisy:
 			text += ": no clear winner, because the rounds differ too much"
 		case Even:

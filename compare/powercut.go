@@ -158,7 +158,7 @@ func (c *localCluster) writeUntilCut(ctx context.Context, p InProcess, disks []*
 	}
 	defer to.Close()
 	seen := newObserver(to, &faultKind{}, c.work)
-	t = startTraffic(seen, newKeyspace(c.work, nil), Offered{Clients: cutClients}, powerCut)
+	t = startTraffic(seen, newKeyspace(c.work, nil), Offered{Clients: cutClients}, "", powerCut)
 	for until := time.Now().Add(wholeWithin); !seen.hears() && time.Now().Before(until) && notify.Sleep(ctx, 20*time.Millisecond); {
 	}
 	notify.Sleep(ctx, cutAfter)

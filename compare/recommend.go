@@ -70,9 +70,10 @@ func Recommend(r *Result) Recommendation {
 	for _, p := range places {
 		out.Leader = append(out.Leader, p.engine)
 	}
-	doubts = append(doubts, j.doubtsAboutPlace(places)...)
+	aboutPlace := j.doubtsAboutPlace(places)
+	doubts = append(doubts, aboutPlace...)
 	out.Sure = len(doubts) == 0
-	out.Text = out.answer(doubts, engineIsSure)
+	out.Text = out.answer(doubts, engineIsSure, len(aboutPlace) == 0)
 	if len(names)+len(unfinished) == 1 {
 		out.Text += " There was no other engine to choose from."
 	}
@@ -80,7 +81,7 @@ func Recommend(r *Result) Recommendation {
 		out.Text += " But see the reasons to doubt the figures."
 	}
 	out.Why = whyChosen(level, names, criteria)
-	out.Figures, out.Notes = j.figures(), slices.Concat(j.layoutReasons(places), uncounted(criteria), notes)
+	out.Figures, out.Notes = j.figures(), slices.Concat(j.layoutReasons(out.Engine, places), uncounted(criteria), notes)
 	out.Reasons = slices.Concat(reasons(out.Engine, criteria), out.Notes)
 	out.Commands = j.commands(out.Leader)
 	return out
@@ -261,7 +262,7 @@ func (j judge) doubtsAboutPlace(places []entry) (doubts []string) {
 }
 
 // answer words the recommendation. The doubts come first.
-func (r Recommendation) answer(doubts []string, engineIsSure bool) string {
+func (r Recommendation) answer(doubts []string, engineIsSure, placeIsSure bool) string {
 	choice := r.Engine
 	if len(r.Leader) > 0 {
 		choice += ", with the leader in " + r.Leader[0]
@@ -272,6 +273,9 @@ func (r Recommendation) answer(doubts []string, engineIsSure bool) string {
 	text := "This comparison cannot tell " + strings.Join(doubts, ". Nor can it tell ") + ". "
 	if engineIsSure {
 		return text + "Use " + r.Engine + "; for its leader, the figures lean to " + r.Leader[0] + "."
+	}
+	if len(r.Leader) > 0 && placeIsSure {
+		return text + "If you must choose now, use " + r.Engine + ". Put its leader in " + r.Leader[0] + "."
 	}
 	return text + "If you must choose now, use " + choice + "."
 }
@@ -295,14 +299,16 @@ func reasons(engine string, criteria []criterion) []string {
 	return slices.Concat(pro, contra, rest)
 }
 
-// layoutReasons gives the figures for the leader's place, and warns of the losses that no engine survives.
-func (j judge) layoutReasons(places []entry) (out []string) {
+// layoutReasons gives the figures for the leader's place and the number of voters, and warns of the losses that no engine survives.
+func (j judge) layoutReasons(engine string, places []entry) (out []string) {
 	if j.Work.Layout == nil {
 		return nil
 	}
 	if len(places) > 1 {
-		out = append(out, "For the leader's place: "+j.Work.meanName()+" takes "+placesText(places)+".")
+		out = append(out, "For the leader's place: "+j.Work.meanName()+" takes "+placesText(places)+".", j.otherProfiles(engine))
 	}
+	voters, _ := j.voterCounts()
+	out = append(out, voters.Text, voters.Notes[0])
 	for _, loss := range j.Work.Layout.Losses() {
 		if loss.Remedy != "" {
 			out = append(out, loss.sentence()+" No engine changes that.")
@@ -321,6 +327,10 @@ func (j judge) commands(places []string) (out []string) {
 		out = append(out, "diarchy standby set "+strings.Join(l.standby(), ","))
 	}
 	if named := min(len(places), len(l.places())-1); named > 0 { // the last place is where the leader goes if no other is left
+		// The further places matter only while the first is down.
+		left, mix := l.topology().Without(places[0]), j.Work.mixOf(j.Work.ReadPercent)
+		places = slices.Clone(places)
+		slices.SortStableFunc(places[1:], func(a, b string) int { return cmp.Compare(math.Round(left.Mean(a, mix)), math.Round(left.Mean(b, mix))) })
 		out = append(out, "diarchy group place-leader "+groupName+" --zone "+strings.Join(places[:named], ","))
 	}
 	return out

@@ -112,8 +112,11 @@ func (j judge) criteria(names []string) (out []criterion) {
 	}
 	all = append(all, j.loadCriteria()...)
 	for i := range faultKinds {
-		if faultKinds[i].name != overload { // each engine gets a spike of its own size
-			all = append(all, j.faultCriterion(&faultKinds[i]))
+		switch k := &faultKinds[i]; {
+		case k.degrades:
+			all = append(all, j.latencyCriterion(k))
+		case k.name != overload: // each engine gets a spike of its own size
+			all = append(all, j.faultCriterion(k))
 		}
 	}
 	for _, c := range all {
@@ -150,6 +153,18 @@ func (j judge) loadCriteria() (out []criterion) {
 		greatestKept = []criterion{c}
 	}
 	return append(out, greatestKept...)
+}
+
+// latencyCriterion has the latencies at the end of a fault.
+func (j judge) latencyCriterion(k *faultKind) criterion {
+	c := criterion{what: k.clause + ", " + j.Work.meanName() + " took", show: figure.Micros}
+	c.name = capital(c.what)
+	for _, f := range j.Faults {
+		if _, during := f.latencies(j.Work.ReadPercent); f.Name == k.name {
+			c.entries = append(c.entries, entry{f.Engine, during})
+		}
+	}
+	return c
 }
 
 // faultCriterion has the times without writes under the engines' own timeouts, which their group blocks would have.

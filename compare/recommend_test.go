@@ -47,8 +47,8 @@ func (f *figures) place(engine, leader string, ms ...float64) *Placement {
 	}
 	p := Placement{Engine: f.engine(engine).Name, Leader: leader}
 	for _, x := range ms {
-		from := SiteLatency{Site: "east", Writes: &Latency{P50us: 1000 * x}, Reads: &Latency{P50us: 100 * x}}
-		p.Rounds = append(p.Rounds, PlacementRound{From: []SiteLatency{from}, Verdict: sound})
+		from := SiteLatency{Site: "east", Share: 1, Writes: &Latency{P50us: 1000 * x}, Reads: &Latency{P50us: 100 * x}}
+		p.Rounds = append(p.Rounds, Round{From: []SiteLatency{from}, Verdict: sound})
 	}
 	f.Placements = append(f.Placements, p)
 	return &f.Placements[len(f.Placements)-1]

@@ -128,7 +128,7 @@ type Load struct {
 	Rounds  []Round `json:"rounds"`
 	// LeastWriteUS and LeastReadUS are the least possible latencies: one round trip and one
 	// sync for a write, and one round trip for a linearizable read. They are absent unless
-	// Work has a round trip, a layout or a sync.
+	// Work has a round trip, a layout or a sync. On a layout they are means over the clients' sites.
 	LeastWriteUS float64 `json:"least_write_us,omitempty"`
 	LeastReadUS  float64 `json:"least_read_us,omitempty"`
 }
@@ -153,39 +153,37 @@ type Round struct {
 	Latency Latency `json:"latency"`
 	// Writes and Reads are the latencies of the workload's writes and reads, without the
 	// operations of the correctness check, and without histograms.
-	Writes  *Latency `json:"writes,omitempty"`
-	Reads   *Latency `json:"reads,omitempty"`
-	Cost    Cost     `json:"cost"`
-	Verdict Verdict  `json:"verdict"`
+	Writes *Latency `json:"writes,omitempty"`
+	Reads  *Latency `json:"reads,omitempty"`
+	// From divides Writes and Reads by the clients' site, on a Layout.
+	From    []SiteLatency `json:"from,omitempty"`
+	Cost    Cost          `json:"cost"`
+	Verdict Verdict       `json:"verdict"`
 	// Problem is the reason not to trust this round's figures, if there is one.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Placement is one engine with its leader in one site of a Layout, over several rounds. The load is light and fixed.
+// Placement is one engine with its leader in one site of a Layout, over several rounds.
 type Placement struct {
-	Engine string           `json:"engine"`
-	Leader string           `json:"leader"`
-	Rounds []PlacementRound `json:"rounds"`
-}
-
-// PlacementRound is one run with clients in all their sites at once. Fields that Round has too mean the same.
-type PlacementRound struct {
-	BeganS  float64          `json:"began_s"`
-	Done    int64            `json:"done"`
-	Errors  map[string]int64 `json:"errors,omitempty"`
-	From    []SiteLatency    `json:"from"`
-	Verdict Verdict          `json:"verdict"`
-	Problem string           `json:"problem,omitempty"`
+	Engine string `json:"engine"`
+	Leader string `json:"leader"`
+	// Clients and Rate are the load, as in a Load.
+	Clients int     `json:"clients,omitempty"`
+	Rate    float64 `json:"rate,omitempty"`
+	Rounds  []Round `json:"rounds"`
 }
 
 // SiteLatency is what the clients of one site measured, and the least that the layout allows them.
 type SiteLatency struct {
 	Site string `json:"site"`
+	// Share is the site's share of the operations, from 0 to 1.
+	Share float64 `json:"share"`
 	// Writes and Reads are absent if no such operation was answered.
-	Writes       *Latency `json:"writes,omitempty"`
-	Reads        *Latency `json:"reads,omitempty"`
-	LeastWriteUS float64  `json:"least_write_us"`
-	LeastReadUS  float64  `json:"least_read_us"`
+	Writes *Latency `json:"writes,omitempty"`
+	Reads  *Latency `json:"reads,omitempty"`
+	// LeastWriteUS and LeastReadUS are 0 in a FaultRound.
+	LeastWriteUS float64 `json:"least_write_us"`
+	LeastReadUS  float64 `json:"least_read_us"`
 }
 
 // Latency describes all answered operations, as the clients measured them.
@@ -266,6 +264,12 @@ type FaultRound struct {
 	Pauses []Pause `json:"pauses,omitempty"`
 	// Outlasted is true if writes went on only after the fault was ended. A longer fault may then stop them for longer.
 	Outlasted bool `json:"outlasted,omitempty"`
+	// Before and During are the latencies of the operations that began shortly before the fault, and in its last two
+	// seconds. Only faults that last have them. Without a Layout, each has one element.
+	Before []SiteLatency `json:"before,omitempty"`
+	During []SiteLatency `json:"during,omitempty"`
+	// Leader is where the leader was at the end of the loss of a Layout's site.
+	Leader string `json:"leader,omitempty"`
 	// Spike is set for the fault "overload".
 	Spike *Spike `json:"spike,omitempty"`
 	// SilenceS is the longest time without any answer.

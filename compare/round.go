@@ -14,7 +14,7 @@ import (
 )
 
 func (r *run) loads(ctx context.Context, s *stage) error {
-	for _, o := range r.Loads {
+	for _, o := range r.otherLoads() {
 		if err := r.load(ctx, s, o); err != nil || ctx.Err() != nil {
 			return err
 		}
@@ -46,33 +46,49 @@ func (r *run) loadOf(engine string, o Offered) *Load {
 		}
 	}
 	l := Load{Engine: engine, Clients: o.Clients, Rate: o.Rate}
-	l.LeastWriteUS, l.LeastReadUS = least(r.Work, r.result.Host, r.result.Engines[position(r.result, engine)])
+	l.LeastWriteUS, l.LeastReadUS = least(r.Work, r.result.Host, r.result.engine(engine))
 	r.result.Loads = append(r.result.Loads, l)
 	return &r.result.Loads[len(r.result.Loads)-1]
 }
 
 func (o Offered) String() string { return Load{Clients: o.Clients, Rate: o.Rate}.At() }
 
-// load runs one load for one round and checks the clients' history.
+// load adds a round to an engine's results under a load.
 func (r *run) load(ctx context.Context, s *stage, o Offered) error {
 	r.doing("%s: %s", s.engine, o)
-	if err := s.goHome(ctx); err != nil {
-		return err
+	round, ok, err := r.round(ctx, s, o, r.Work.Arrivals, s.home())
+	if ok {
+		load := r.loadOf(s.engine, o)
+		load.Rounds = append(load.Rounds, round)
+		r.found("%s: %s: %s", s.engine, o, round.brief())
+	}
+	return err
+}
+
+// round runs one load for one round and checks the clients' history. On a layout, the leader is in the given site.
+// It returns false if there is no round. After an error, with or without a round, the cluster is of no more use.
+func (r *run) round(ctx context.Context, s *stage, o Offered, arrivals, leader string) (round Round, ok bool, err error) {
+	err = s.leadFrom(ctx, leader)
+	if err != nil {
+		return round, false, err
+	}
+	start := func(seed string) *traffic {
+		return startTraffic(s.client, s.keys, o, arrivals, fmt.Sprintf("%s%d.%s", seed, s.turn, o))
 	}
 	length := r.Work.roundLength()
-	startTraffic(s.client, s.keys, o, fmt.Sprintf("w%d.%s", s.turn, o)).stopAfter(ctx, r.Work.warmUp())
+	start("w").stopAfter(ctx, r.Work.warmUp())
 	if ctx.Err() != nil {
-		return nil
+		return round, false, nil
 	}
 	runtime.GC() // do not measure the garbage of the previous round
 	before, err := s.cluster.Usage(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: %w", o, err)
+		return round, false, fmt.Errorf("%s: %w", o, err)
 	}
 	began := time.Since(r.result.Started)
 	ownBefore, _ := cputime.Used()
 	lag := watchLag(ctx, s.cluster)
-	t := startTraffic(s.client, s.keys, o, fmt.Sprintf("%d.%s", s.turn, o))
+	t := start("")
 	h := t.stopAfter(ctx, length)
 	ownAfter, _ := cputime.Used()
 	behind := lag()
@@ -81,26 +97,33 @@ func (r *run) load(ctx context.Context, s *stage, o Offered) error {
 	defer cancel()
 	after, err := s.cluster.Usage(late)
 	if err != nil {
-		return fmt.Errorf("%s: %w", o, err)
+		return round, false, fmt.Errorf("%s: %w", o, err)
 	}
 	if ctx.Err() != nil && h.took < min(length/2, 2*time.Second) {
-		return nil // too short to be of use
+		return round, false, nil // too short to be of use
 	}
-	round := h.round()
+	round = h.round()
 	round.BeganS, round.Cost = began.Seconds(), costOf(before, after, ownAfter-ownBefore, h.done)
 	round.Cost.LagEntries = behind
 	round.Verdict = t.witness.verdict(late, s.client)
-	if round.Problem = s.cluster.Trouble(); round.Problem != "" {
-		r.problem("engine %s: %s", s.engine, round.Problem)
+	if leader != "" {
+		round.From = t.bySite.latencies(r.Work.Layout.topology().Clients)
+		for i := range round.From {
+			from := &round.From[i]
+			from.LeastWriteUS, from.LeastReadUS = leastFrom(r.Work, r.result.Host, r.result.engine(s.engine), leader, from.Site)
+		}
 	}
-	load := r.loadOf(s.engine, o)
-	load.Rounds = append(load.Rounds, round)
-	r.found("%s: %s: %s", s.engine, o, round.brief())
-	r.advance(r.Work.loadTakes())
+	round.Problem = s.cluster.Trouble()
 	if round.Problem != "" {
-		return errors.New("the rest of this turn was skipped")
+		err = errors.New("the rest of this turn was skipped")
+	} else if leader != "" && s.sites.leaderSite(late) != leader {
+		round.Problem = "the leader did not stay in " + leader
 	}
-	return nil
+	if round.Problem != "" {
+		r.problem("engine %s: a round is not counted, because %s", s.engine, round.Problem)
+	}
+	r.advance(r.Work.loadTakes())
+	return round, true, err
 }
 
 // stopAfter stops the load after d, or earlier if ctx ends.

@@ -21,7 +21,8 @@ type Config struct {
 	// Work's zero fields take defaults: the bundled key-value machine, 3 nodes, 10,000 keys
 	// chosen uniformly, values of 256 bytes, writes only, 3 rounds of 5 s.
 	Work Work
-	// Loads are offered in this order; the default is 1 and 64 clients, and none on a layout. Auto adds open
+	// Loads are offered in this order; the default is 1 and 64 clients, and none on a layout. There, the places
+	// of the leader are compared under the first, or else under 300 operations a second. Auto adds open
 	// loops whose rate starts at AutoFrom and doubles until the engine cannot keep up.
 	Loads []Offered
 	Auto  bool
@@ -320,7 +321,7 @@ func (r *run) withCluster(ctx context.Context, x Contestant, turn int, w Work, f
 			return errors.New("this cluster does not support a layout")
 		}
 	}
-	if err := s.goHome(ctx); err != nil {
+	if err := s.leadFrom(ctx, s.home()); err != nil {
 		return err
 	}
 	if err := s.fillKeys(ctx); err != nil {

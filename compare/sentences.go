@@ -75,7 +75,9 @@ func (w wording) clause(same []Standing, every bool) string {
 	by := fmt.Sprintf(w.ratio, rival, times(same))
 	switch {
 	case first.Outcome == TooFew && first.Next == "":
-		return fmt.Sprintf("%s are equal in %s %s", best, w.name, at)
+		return fmt.Sprintf("%s were equal in %s %s, in a single round", best, w.name, at)
+	case first.Outcome == TooFew:
+		return fmt.Sprintf(tooNoisy+" in %s %s after a single round, which favoured %s: %s", w.name, at, best, by)
 	case first.Outcome == TooNoisy:
 		return fmt.Sprintf(tooNoisy+" between %s in %s %s: the noise hides differences of up to %s times", best, w.name, at, figure.Times(widestRatio(same)))
 	case first.Outcome == Even:
@@ -136,9 +138,9 @@ func times(same []Standing) string {
 	return figure.List(out)
 }
 
-// intervals lists the confidence intervals in brackets, if they are known and few.
+// intervals lists the confidence intervals in brackets, if they are few.
 func intervals(same []Standing) string {
-	if len(same) > listedMax || same[0].Outcome == TooFew {
+	if len(same) > listedMax {
 		return ""
 	}
 	var out []string
@@ -174,6 +176,8 @@ func (r *FaultRound) brief() string {
 	}
 	if r.Outlasted {
 		text += ", until the fault was ended"
+	} else if writes := meanUS(r.During, 0); writes != nil {
+		text += ", then a median write of " + showTypical(writes)
 	}
 	return text + r.Verdict.warning()
 }

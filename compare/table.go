@@ -6,6 +6,9 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"text/tabwriter"
+
+	"github.com/mitchellh/go-wordwrap"
 
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
@@ -55,13 +58,7 @@ var reachColumns = []column[Reach]{
 }
 
 var faultColumns = []column[Fault]{
-	{"next write", 13, func(f Fault) string {
-		seconds, never := f.Outage()
-		if never > 0 {
-			return fmt.Sprintf("never (%d×)", never)
-		}
-		return figure.Seconds(Typical(seconds))
-	}},
+	{"next write", 13, Fault.Pause},
 	{"slowest", 11, func(f Fault) string {
 		seconds, _ := f.Outage()
 		if len(seconds) == 0 {
@@ -107,7 +104,7 @@ func Table(w io.Writer, r, baseline *Result) error {
 		if f.Topic == Outages {
 			f.Text = r.Title(f.Name) + ": " + f.Text
 		}
-		t.paragraph(f.Text)
+		t.finding(f, advice.Notes)
 	}
 	for _, k := range faultKinds {
 		if k.model != "" && slices.ContainsFunc(r.Faults, func(f Fault) bool { return trialNamed(f.Name).faultKind.name == k.name }) {
@@ -167,6 +164,46 @@ func addRows[T any](t *table, columns []column[T], rows []T, names func(T) (head
 }
 
 const tableWidth = 100
+
+// finding prints a finding with its notes and its table. It leaves out the notes that have been said.
+func (t *table) finding(f Finding, said []string) {
+	if len(f.Rows) > 0 && !strings.HasSuffix(t.text.String(), "\n\n") {
+		t.text.WriteString("\n")
+	}
+	t.paragraph(f.Text)
+	for _, note := range f.Notes {
+		if !slices.Contains(said, note) {
+			t.paragraph("- " + note)
+		}
+	}
+	if len(f.Rows) > 0 {
+		t.grid(f.Head, f.Rows)
+	}
+}
+
+// grid prints rows in columns that are as wide as their cells. Headings are wrapped to fit.
+func (t *table) grid(head []string, rows [][]string) {
+	const widthMin = 8
+	var lines [][]string
+	for i, name := range head {
+		width := widthMin
+		for _, row := range rows {
+			width = max(width, len([]rune(row[i])))
+		}
+		for n, part := range strings.Split(wordwrap.WrapString(name, uint(width)), "\n") {
+			if n == len(lines) {
+				lines = append(lines, make([]string, len(head)))
+			}
+			lines[n][i] = part
+		}
+	}
+	w := tabwriter.NewWriter(&t.text, 0, 0, 2, ' ', 0)
+	for _, cells := range append(lines, rows...) {
+		fmt.Fprintln(w, "\t"+strings.Join(cells, "\t"))
+	}
+	_ = w.Flush() // cannot fail: it writes to memory
+	t.text.WriteString("\n")
+}
 
 // paragraph prints text, wrapped to the table's width.
 func (t *table) paragraph(text string) {

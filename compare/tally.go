@@ -9,6 +9,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/lab/topology"
 )
 
 // latencyMaxUS is the highest latency that a histogram records. Higher latencies are recorded
@@ -76,6 +77,45 @@ func (y *tally) addByKind(write bool, took time.Duration) {
 	_ = h.RecordValue(min(took.Microseconds(), latencyMaxUS)) // cannot fail: it is in range
 }
 
+// window has the latencies of the workload's operations that were due within a time.
+type window struct {
+	from   time.Time
+	length time.Duration
+	next   *window // another window of the same traffic
+
+	mu         sync.Mutex
+	histograms map[source]*hdrhistogram.Histogram
+}
+
+// source is the writes or the reads of a site. Without a layout, the site is "".
+type source struct {
+	site    string
+	isWrite bool
+}
+
+func (w *window) add(s source, due time.Time, took time.Duration) {
+	if after := due.Sub(w.from); after < 0 || after >= w.length {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.histograms[s] == nil {
+		w.histograms[s] = newHistogram()
+	}
+	_ = w.histograms[s].RecordValue(min(took.Microseconds(), latencyMaxUS)) // cannot fail: it is in range
+}
+
+// latencies returns an element for each of the sites.
+func (w *window) latencies(sites []topology.Clients) (out []SiteLatency) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range sites {
+		writes, reads := w.histograms[source{c.Site, true}], w.histograms[source{c.Site, false}]
+		out = append(out, SiteLatency{Site: c.Site, Share: c.Share, Writes: figuresOf(writes), Reads: figuresOf(reads)})
+	}
+	return out
+}
+
 // totals sums up the answers of all clients.
 type totals struct {
 	took    time.Duration
@@ -129,7 +169,7 @@ func (h *totals) round() Round {
 
 // figuresOf returns latencies without their histogram, or nil if there are none.
 func figuresOf(h *hdrhistogram.Histogram) *Latency {
-	if h.TotalCount() == 0 {
+	if h == nil || h.TotalCount() == 0 {
 		return nil
 	}
 	l := latencyOf(h)

@@ -3,9 +3,12 @@ package compare
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -45,31 +48,24 @@ type traffic struct {
 	all     sync.WaitGroup
 	tallies [shards]*tally
 	witness *witness
+	windows atomic.Pointer[window] // the newest
+	bySite  *window                // covers the whole load; nil without a layout
 }
 
-// startTraffic starts new clients, with a witness of their own.
-func startTraffic(to Client, keys *keyspace, o Offered, seed string) *traffic {
-	t := newTraffic(to, keys, o, seed)
-	t.start(newWitness(t.workers(), keys))
-	return t
-}
-
-// newTraffic returns clients that have not started. The seed decides their arrivals.
-func newTraffic(to Client, keys *keyspace, o Offered, seed string) *traffic {
+// startTraffic starts new clients. The seed decides their arrivals.
+func startTraffic(to Client, keys *keyspace, o Offered, arrivals, seed string) *traffic {
 	t := &traffic{to: to, keys: keys, offered: o}
 	if o.Rate > 0 {
-		t.starts = newSchedule(o.Rate, keys.work.Arrivals, seed)
+		t.starts = newSchedule(o.Rate, arrivals, seed)
 	}
 	t.ends, t.cut = context.WithCancel(context.Background())
 	for i := range t.tallies {
 		t.tallies[i] = newTally()
 	}
-	return t
-}
-
-// start starts the clients. Other traffic may have the same witness.
-func (t *traffic) start(w *witness) {
-	t.witness, t.began = w, time.Now()
+	t.witness, t.began = newWitness(t.workers(), keys), time.Now()
+	if keys.work.Layout != nil {
+		t.bySite = t.watch(t.began, math.MaxInt64)
+	}
 	for i := range t.workers() {
 		c := &caller{t: t, id: i, draws: t.keys.client(i), tally: t.tallies[i%shards], probes: newPacer(i, t.workers())}
 		if t.offered.Rate > 0 {
@@ -78,6 +74,15 @@ func (t *traffic) start(w *witness) {
 			t.all.Go(c.closedLoop)
 		}
 	}
+	return t
+}
+
+// watch records the latencies of the operations that are due within a time. Only one goroutine may call it.
+func (t *traffic) watch(from time.Time, length time.Duration) *window {
+	w := &window{from: from, length: length, histograms: map[source]*hdrhistogram.Histogram{}}
+	w.next = t.windows.Load()
+	t.windows.Store(w)
+	return w
 }
 
 // workers returns the number of workers. In an open loop, each operation in flight needs a
@@ -196,7 +201,11 @@ func (c *caller) do(due, now time.Time) {
 func (c *caller) timed(ctx context.Context, op Op, due time.Time) (Answer, error) {
 	a, err := c.t.to.Do(ctx, op)
 	if isAnswer(err) && c.t.counts() {
-		c.tally.addByKind(op.writes(), time.Since(due))
+		took := time.Since(due)
+		c.tally.addByKind(op.writes(), took)
+		for w := c.t.windows.Load(); w != nil; w = w.next {
+			w.add(source{a.site, op.writes()}, due, took)
+		}
 	}
 	return a, err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/lab/topology"
 )
 
 // loseSite is the one fault that is injected in several places.
@@ -73,20 +75,28 @@ func (w Work) hitsLeader(t trial) bool {
 	return t.site == "" || w.Layout == nil || w.Layout.site(t.site).votes()
 }
 
+// clientsOf returns the sites whose clients take part in a trial.
+func (w Work) clientsOf(t trial) []topology.Clients {
+	if w.Layout == nil {
+		return []topology.Clients{{Share: 1}}
+	}
+	return w.Layout.topology().Without(t.site).Clients
+}
+
 // try places the leader and the clients for a trial, and injects it. A site is lost with the leader in it, which is the worst case.
 func (s *stage) try(ctx context.Context, t trial) (FaultRound, error) {
-	w := s.keys.work
-	if t.site == "" || !w.hitsLeader(t) {
-		if err := s.goHome(ctx); err != nil {
-			return FaultRound{}, err
-		}
-	} else if err := s.sites.leadFrom(ctx, t.site); err != nil {
+	w, leader := s.keys.work, s.home()
+	if t.site != "" && w.hitsLeader(t) {
+		leader = t.site
+	}
+	err := s.leadFrom(ctx, leader)
+	if err != nil {
 		return FaultRound{}, err
 	}
 	if t.site == "" {
 		return s.fault(ctx, t, s.client)
 	}
-	from, err := s.sites.clientIn(w.Layout.survivor(t.site))
+	from, err := s.sites.clientsIn(w.clientsOf(t))
 	if err != nil {
 		return FaultRound{}, err
 	}

@@ -83,8 +83,7 @@ func (w Work) check() (Work, error) {
 	return w, w.checkConditions()
 }
 
-// hasReads reports whether any load reads. That of a Placement always does, unless it has a machine's own commands.
-func (w Work) hasReads() bool { return w.ReadPercent > 0 || w.Commands == 0 && w.Layout != nil }
+func (w Work) hasReads() bool { return w.ReadPercent > 0 }
 
 // withCommands adapts the description of the work to a machine's own commands.
 func (w Work) withCommands(commands [][]byte, hasQueries bool) Work {

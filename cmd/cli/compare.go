@@ -24,8 +24,8 @@ With --out, the report draws each engine's messages for a write, a read and a fa
 
 --rtt, --loss, --sync, --iops and --tls put the nodes on a model of your network and disks,
 without root. The report then shows latency against the least that is possible there.
---sites gives your own layout: the report has the latency from each site for each place
-of the leader, and what the loss of each site costs.
+--sites gives your own layout, and --client-sites each site's share of your load. The report
+says where to put the leader, how many voters to use, and what the loss of each site costs.
 
 An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed=false, vsr:disk,
 vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
@@ -39,6 +39,7 @@ const compareExamples = `  diarchy compare
   diarchy compare --rate auto --reads 50 --out report
   diarchy compare --rtt 20ms --loss 0.1% --sync 1ms --tls --rate 300 --arrivals random
   diarchy compare --sites east=2,west=2,small=1 --rtt east-west=12ms,east-small=40ms,west-small=35ms --fault lose-site
+  diarchy compare --sites east=1,west=1,eu=1 --rtt 60ms,west-eu=140ms --client-sites east=70%,west,eu --rate 500 --reads 90
   diarchy compare --engines vsr --machine plugin:./orders --baseline before/report.json`
 
 // compareFlags has the flags that all comparison programs share, and those that only

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,8 +29,9 @@ type pair struct {
 func (f *Flags) AddLayout(fs *pflag.FlagSet) {
 	l := &f.layout
 	fs.StringSliceVar(&l.sites, "sites", nil, "your layout: sites with their numbers of nodes, such as east=2,west=2,small=1")
-	fs.StringSliceVar(&l.clients, "client-sites", nil, "the sites that have clients (default: all)")
+	fs.StringSliceVar(&l.clients, "client-sites", nil, "the sites that have clients, perhaps with their shares: east=70%,west,eu (default: all, equally)")
 	fs.StringSliceVar(&l.standby, "standby", nil, "the site whose nodes are a standby, and have no votes")
+	fs.Lookup("reads").Usage += " (default 0, and 50 with --sites)"
 	fs.Lookup("rtt").Usage = "round trip between any two nodes, such as 20ms; with --sites, between sites: east-west=12ms,east-small=40ms"
 }
 
@@ -88,11 +90,18 @@ func (f *Flags) fillLayout() error {
 	if err != nil {
 		return err
 	}
+	if !f.set.Changed("reads") {
+		f.Work.ReadPercent = 50 // the best place of the leader can differ between reads and writes
+	}
 	f.Work.Layout, f.Work.Nodes, f.Work.RTTus = &compare.Layout{Sites: sites, RoundTrips: trips}, 0, 0
 	return nil
 }
 
 func (l *layoutFlags) parseSites() (sites []compare.Site, err error) {
+	shares, err := l.parseClients()
+	if err != nil {
+		return nil, err
+	}
 	var names []string
 	for _, word := range l.sites {
 		name, count, _ := strings.Cut(word, "=")
@@ -100,17 +109,36 @@ func (l *layoutFlags) parseSites() (sites []compare.Site, err error) {
 		if err != nil {
 			return nil, usagef("--sites %q: expected a name and a number of nodes, such as east=2", word)
 		}
-		hasClients := len(l.clients) == 0 || slices.Contains(l.clients, name)
-		sites = append(sites, compare.Site{Name: name, Nodes: nodes, Clients: hasClients, Standby: slices.Contains(l.standby, name)})
+		share, isNamed := shares[name]
+		sites = append(sites, compare.Site{
+			Name: name, Nodes: nodes, Clients: isNamed || len(shares) == 0, ClientPercent: float64(share), Standby: slices.Contains(l.standby, name),
+		})
 		names = append(names, name)
 	}
-	for _, name := range slices.Concat(l.clients, l.standby) {
+	for _, name := range append(slices.Sorted(maps.Keys(shares)), l.standby...) {
 		if !slices.Contains(names, name) {
 			return nil, usagef("no site %q: --client-sites and --standby expect one of %s; a site without nodes is %s=0 in --sites",
 				name, strings.Join(names, ", "), name)
 		}
 	}
 	return sites, nil
+}
+
+// parseClients returns the sites of --client-sites with their shares. A site without one has 0.
+func (l *layoutFlags) parseClients() (map[string]percent, error) {
+	shares := map[string]percent{}
+	for _, word := range l.clients {
+		name, text, hasShare := strings.Cut(word, "=")
+		var share percent
+		if hasShare && (share.Set(text) != nil || !(share > 0)) {
+			return nil, usagef("--client-sites %q: expected a name, perhaps with a share above 0 and its sign, such as east=70%%", word)
+		}
+		if before, isNamed := shares[name]; isNamed && before != share {
+			return nil, usagef("--client-sites gives %s two shares", name)
+		}
+		shares[name] = share
+	}
+	return shares, nil
 }
 
 // parseRoundTrips returns the round trips in the order of the sites, however they were typed. Names may contain dashes, so

@@ -6,6 +6,8 @@ import (
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
+
+	"github.com/diarchy/diarchy/compare"
 )
 
 // bar is a row of a bar chart: a name, the parts of the bar, and the total as text.
@@ -23,6 +25,27 @@ func (b bar) whole() float64 {
 		sum += part
 	}
 	return sum
+}
+
+// typicalParts returns the parts of a bar from those of each round. They add up to the typical sum, which the tables
+// and sentences have. The typical values of the parts would not.
+func typicalParts(rounds [][]float64) (parts []float64) {
+	var sums []float64
+	for _, r := range rounds {
+		sums = append(sums, bar{parts: r}.whole())
+		if parts == nil {
+			parts = make([]float64, len(r))
+		}
+		for i, x := range r {
+			parts[i] += x
+		}
+	}
+	if all := (bar{parts: parts}).whole(); all > 0 {
+		for i := range parts {
+			parts[i] *= compare.Typical(sums) / all
+		}
+	}
+	return parts
 }
 
 const (

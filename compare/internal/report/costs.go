@@ -35,20 +35,22 @@ func one(title, note string, words func(float64) string, of func(compare.Cost) *
 	return cost{title, note, []func(compare.Cost) *float64{of}, words, false}
 }
 
-// typical returns the typical value of each part of a cost, and the sum of these values. It uses
-// only the rounds in which the part was measured.
+// typical returns the parts of a cost and their sum. It uses only the rounds in which the cost was measured.
 func (c cost) typical(l compare.Load) (parts []float64, whole float64) {
-	for _, of := range c.parts {
-		var rounds []float64
-		for _, r := range l.Rounds {
-			if v := of(r.Cost); v != nil && r.Problem == "" {
-				rounds = append(rounds, *v)
+	var rounds [][]float64
+	for _, r := range l.Rounds {
+		round, isMeasured := make([]float64, len(c.parts)), false
+		for i, of := range c.parts {
+			if v := of(r.Cost); v != nil {
+				round[i], isMeasured = *v, true
 			}
 		}
-		x := compare.Typical(rounds)
-		parts, whole = append(parts, x), whole+x
+		if isMeasured && r.Problem == "" {
+			rounds = append(rounds, round)
+		}
 	}
-	return parts, whole
+	parts = typicalParts(rounds)
+	return parts, bar{parts: parts}.whole()
 }
 
 // costs shows the CPU time at every load, and the other costs at the load with the most clients, where they matter most.
@@ -98,11 +100,14 @@ func (p *page) recoveries() []section {
 		var rows []bar
 		note := ""
 		for _, e := range p.Engines {
+			var rounds []float64
 			for _, r := range p.Recoveries {
 				if r.Engine == e.Name && r.Way == w.way && r.Problem == "" && r.TookS > 0 {
-					rows = append(rows, bar{p.marked(e.Name), engineInk(p.engine(e.Name)), []float64{r.TookS}, figure.Seconds(r.TookS), p.wrong[e.Name]})
-					note = figure.Short(float64(r.Entries)) + " entries"
+					rounds, note = append(rounds, r.TookS), figure.Short(float64(r.Entries))+" entries"
 				}
+			}
+			if took := compare.Typical(rounds); took > 0 {
+				rows = append(rows, bar{p.marked(e.Name), engineInk(p.engine(e.Name)), []float64{took}, figure.Seconds(took), p.wrong[e.Name]})
 			}
 		}
 		if len(rows) == 0 {

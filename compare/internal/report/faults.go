@@ -158,7 +158,7 @@ func (p *page) timelines(width vg.Length, fault, says string) template.HTML {
 			lines = append(lines, t)
 			from, to = min(from, r.Timeline[0].AtS), max(to, 2*r.Timeline[len(r.Timeline)-1].AtS-r.Timeline[len(r.Timeline)-2].AtS)
 			top = max(top, min(t.highest(), roomAbove*t.before()))
-			panels = append(panels, panel{title: p.marked(e.Name), ink: engineInk(i), note: gapWords(r), height: 126})
+			panels = append(panels, panel{title: p.marked(e.Name), ink: engineInk(i), note: gapWords(f, r), height: 126})
 		}
 	}
 	if len(panels) == 0 || to <= from {
@@ -188,13 +188,17 @@ func (p *page) timelines(width vg.Length, fault, says string) template.HTML {
 	return renderPanels(width, says, panels...)
 }
 
-func gapWords(r compare.FaultRound) string {
+// gapWords begins with the figure of the table, so that the two rank the engines alike.
+func gapWords(f compare.Fault, r compare.FaultRound) string {
 	if r.FirstWriteS < 0 {
 		return "no write afterwards"
 	}
-	text := "next write after " + figure.Seconds(r.FirstWriteS)
+	text := "next write after " + f.Pause()
 	if r.PauseFromS > 0 || len(r.Pauses) > 0 {
-		text = "no write for " + figure.Seconds(r.FirstWriteS)
+		text = "no write for " + f.Pause()
+	}
+	if drawn := figure.Seconds(r.FirstWriteS); drawn != f.Pause() {
+		text += ", in this round " + drawn
 	}
 	if n := len(r.Stalls()); n > 0 {
 		text += ", " + counted(n, "stall")

@@ -84,55 +84,75 @@ func counted(n int, what string) string {
 	return english.Plural(n, what, "")
 }
 
-// tracedFailover is an engine's median failover.
-type tracedFailover struct {
-	compare.Failover
+// tracedFailovers are those of one engine after one fault.
+type tracedFailovers struct {
 	engine string
+	rounds []compare.Failover
 }
 
 var phaseNames = []string{"detection", "election", "first commit"}
 
-func (f tracedFailover) phases() []float64 {
-	return []float64{f.DetectionUS, f.ElectionUS, f.FirstCommitUS}
+func (f tracedFailovers) totals() (us []float64) {
+	for _, r := range f.rounds {
+		us = append(us, r.TotalUS())
+	}
+	return us
+}
+
+func (f tracedFailovers) total() float64 { return compare.Typical(f.totals()) }
+
+func (f tracedFailovers) phases() []float64 {
+	var rounds [][]float64
+	for _, r := range f.rounds {
+		rounds = append(rounds, []float64{r.DetectionUS, r.ElectionUS, r.FirstCommitUS})
+	}
+	return typicalParts(rounds)
+}
+
+// drawn returns the failover that is nearest to the typical one.
+func (f tracedFailovers) drawn() compare.Failover {
+	return slices.MinFunc(f.rounds, func(a, b compare.Failover) int {
+		return cmp.Compare(math.Abs(a.TotalUS()-f.total()), math.Abs(b.TotalUS()-f.total()))
+	})
 }
 
 func (p *page) failover(fault string) []section {
 	s := section{ID: "failover-" + notInIDs.ReplaceAllString(fault, "-"), Title: "Steps of a failover: " + p.Result.Title(fault)}
 	s.Table = &table{Head: slices.Concat([]string{""}, phaseNames, []string{"in all", "election messages", "election syncs", "each traced failover"})}
-	var all []tracedFailover
+	var all []tracedFailovers
 	var rows []bar
 	for _, e := range p.Explanations {
 		i := slices.IndexFunc(e.Failovers, func(f compare.TracedFailovers) bool { return f.Fault == fault && len(f.Rounds) > 0 })
 		if i < 0 {
 			continue
 		}
-		rounds := e.Failovers[i].Rounds
-		f := tracedFailover{rounds[len(rounds)/2], e.Engine}
-		f.Scene.Title = e.Engine + ": failover"
-		all, s.scenes = append(all, f), append(s.scenes, f.Scene)
-		rows = append(rows, bar{name: e.Engine, ink: engineInk(max(p.engine(e.Engine), 0)), parts: f.phases(), value: figure.Micros(f.TotalUS())})
+		f := tracedFailovers{e.Engine, e.Failovers[i].Rounds}
+		drawn, phases := f.drawn(), f.phases()
+		drawn.Scene.Title = e.Engine + ": failover"
+		all, s.scenes = append(all, f), append(s.scenes, drawn.Scene)
+		rows = append(rows, bar{name: e.Engine, ink: engineInk(max(p.engine(e.Engine), 0)), parts: phases, value: figure.Micros(f.total())})
 		var totals []string
-		for _, r := range rounds {
-			totals = append(totals, figure.Micros(r.TotalUS()))
+		for _, us := range f.totals() {
+			totals = append(totals, figure.Micros(us))
 		}
-		s.Table.Rows = append(s.Table.Rows, p.row("", e.Engine, figure.Micros(f.DetectionUS), figure.Micros(f.ElectionUS), figure.Micros(f.FirstCommitUS),
-			figure.Micros(f.TotalUS()), fmt.Sprint(f.Messages), fmt.Sprint(f.Syncs), strings.Join(totals, ", ")))
-		if len(f.Reasons) > 0 {
-			s.Points = append(s.Points, fmt.Sprintf("After %s, a follower of %s %s.", strings.TrimSuffix(fault, compare.EqualTimeouts), e.Engine, strings.Join(f.Reasons, ". It then ")))
+		s.Table.Rows = append(s.Table.Rows, p.row("", e.Engine, figure.Micros(phases[0]), figure.Micros(phases[1]), figure.Micros(phases[2]),
+			figure.Micros(f.total()), fmt.Sprint(drawn.Messages), fmt.Sprint(drawn.Syncs), strings.Join(totals, ", ")))
+		if len(drawn.Reasons) > 0 {
+			s.Points = append(s.Points, fmt.Sprintf("After %s, a follower of %s %s.", strings.TrimSuffix(fault, compare.EqualTimeouts), e.Engine, strings.Join(drawn.Reasons, ". It then ")))
 		}
-		s.Points = append(s.Points, p.unknownMessages(e.Engine, f.Scene)...)
+		s.Points = append(s.Points, p.unknownMessages(e.Engine, drawn.Scene)...)
 	}
 	if len(all) == 0 {
 		return nil
 	}
 	s.Says = whySooner(all)
-	s.Points = slices.Concat(p.measured(fault), p.contradictions(fault, all), s.Points)
+	s.Points = append(p.measured(fault), s.Points...)
 	s.Lead = wideAndNarrow(func(w vg.Length) template.HTML {
 		return barPicture(w, "", "from left to right: "+strings.Join(phaseNames, ", "), s.Says, rows)
 	})
-	s.Note = "The median of the traced failovers is shown, without heartbeats. The diagrams are aligned at the end of detection, " +
-		"when a follower first asks for a new leader. The election or view change ends when there is one. " +
-		"The first commit includes the time in which the clients find that leader."
+	s.Note = "The diagrams, messages and syncs are those of the traced failover that is nearest to the mean, without heartbeats. " +
+		"The diagrams are aligned at the end of detection, when a follower first asks for a new leader. " +
+		"The election or view change ends when there is one. The first commit includes the time in which the clients find that leader."
 	return []section{s.withScenes()}
 }
 
@@ -141,7 +161,7 @@ func (p *page) measured(fault string) []string {
 	var parts []string
 	for _, f := range p.Faults {
 		if seconds, never := f.Outage(); f.Name == fault && never == 0 && len(seconds) > 0 {
-			parts = append(parts, figure.Seconds(compare.Typical(seconds))+" with "+f.Engine)
+			parts = append(parts, f.Pause()+" with "+f.Engine)
 		}
 	}
 	if len(parts) == 0 {
@@ -150,38 +170,23 @@ func (p *page) measured(fault string) []string {
 	return []string{"These traced failovers are separate runs, so their times differ from those of the measured rounds: " + figure.List(parts) + "."}
 }
 
-// contradictions warns if the measured rounds rank two engines the other way round.
-func (p *page) contradictions(fault string, all []tracedFailover) (out []string) {
-	measured := map[string]float64{}
-	for _, f := range p.Faults {
-		if seconds, never := f.Outage(); f.Name == fault && never == 0 {
-			measured[f.Engine] = compare.Typical(seconds)
-		}
-	}
-	for _, a := range all {
-		for _, b := range all {
-			if ma, mb := measured[a.engine], measured[b.engine]; alike*a.TotalUS() < b.TotalUS() && mb > 0 && mb < ma {
-				out = append(out, fmt.Sprintf("The measured rounds had the opposite order, with %s for %s and %s for %s. Failovers vary, so raise --repeat.",
-					figure.Seconds(mb), b.engine, figure.Seconds(ma), a.engine))
-			}
-		}
-	}
-	return out
-}
-
-// alike is the ratio up to which a few traced failovers cannot tell two times apart.
-const alike = 1.25
-
-// whySooner names the phase in which the fastest and the slowest engine differ most.
-func whySooner(all []tracedFailover) string {
-	byTotal := func(a, b tracedFailover) int { return cmp.Compare(a.TotalUS(), b.TotalUS()) }
+// whySooner names the phase in which the fastest and the slowest engine differ most, if they differ by more than the
+// noise. Otherwise it names each engine's longest phase.
+func whySooner(all []tracedFailovers) string {
+	byTotal := func(a, b tracedFailovers) int { return cmp.Compare(a.total(), b.total()) }
 	fast, slow := slices.MinFunc(all, byTotal), slices.MaxFunc(all, byTotal)
-	if len(all) == 1 {
-		longest := slices.Index(fast.phases(), slices.Max(fast.phases()))
-		return fmt.Sprintf("The longest phase of %s is the %s: %s of %s.", fast.engine, phaseNames[longest], figure.Micros(fast.phases()[longest]), figure.Micros(fast.TotalUS()))
-	}
-	if slow.TotalUS() <= alike*fast.TotalUS() {
-		return "The engines failed over about equally fast, in " + between(figure.Micros(fast.TotalUS()), figure.Micros(slow.TotalUS())) + "."
+	if compare.RatioOf(fast.totals(), slow.totals()).Outcome() != compare.Different {
+		var parts []string
+		for _, f := range all {
+			longest := slices.Max(f.phases())
+			parts = append(parts, fmt.Sprintf("the %s for %s (%s of %s)",
+				phaseNames[slices.Index(f.phases(), longest)], f.engine, figure.Micros(longest), figure.Micros(f.total())))
+		}
+		text := "The longest phase is " + figure.List(parts) + "."
+		if len(all) > 1 {
+			text = "The traced failovers have no clear winner. " + text
+		}
+		return text
 	}
 	phase, most := 0, math.Inf(-1)
 	for i := range phaseNames {
@@ -189,6 +194,6 @@ func whySooner(all []tracedFailover) string {
 			phase, most = i, more
 		}
 	}
-	return fmt.Sprintf("%s failed over sooner than %s, mostly because its %s took %s instead of %s.",
+	return fmt.Sprintf("In the traces, %s failed over sooner than %s, mostly because its %s took %s instead of %s.",
 		fast.engine, slow.engine, phaseNames[phase], figure.Micros(fast.phases()[phase]), figure.Micros(slow.phases()[phase]))
 }

@@ -26,8 +26,8 @@ func explained(name string, detectionUS, electionUS float64, perCommand int64) c
 		m := trace.Messages{Name: "Accept", Count: 2, Commands: 2 * batch, PayloadBytes: 400 * batch, Bytes: 2 * (100 + (200+perCommand)*batch)}
 		e.Loads = append(e.Loads, compare.TracedLoad{Clients: int(batch), Operations: batch, Traffic: compare.Traffic{Messages: []trace.Messages{m}}})
 	}
-	median := compare.Failover{DetectionUS: detectionUS, ElectionUS: electionUS, FirstCommitUS: 1000, Reasons: []string{"suspects"}, Scene: scene}
-	e.Failovers = []compare.TracedFailovers{{Fault: "kill-leader", Rounds: []compare.Failover{{}, median, {DetectionUS: 9e6}}}}
+	one := compare.Failover{DetectionUS: detectionUS, ElectionUS: electionUS, FirstCommitUS: 1000, Reasons: []string{"suspects"}, Scene: scene}
+	e.Failovers = []compare.TracedFailovers{{Fault: "kill-leader", Rounds: []compare.Failover{one, one}}}
 	return e
 }
 
@@ -61,21 +61,21 @@ func TestPageSaysWhyEnginesDiffer(t *testing.T) {
 	}
 }
 
-func TestTraceThatContradictsTheMeasurementSaysSo(t *testing.T) {
-	p := &page{Result: planted.Result(planted.Two, planted.Options{Faults: []string{"kill-leader"}, Rounds: 1})} // vsr is faster
-	fast, slow := compare.Failover{DetectionUS: 1000}, compare.Failover{DetectionUS: 9000}
-	if got := p.contradictions("kill-leader", []tracedFailover{{fast, "raft"}, {slow, "vsr"}}); len(got) != 1 {
-		t.Errorf("if raft was faster in the trace: %q", got)
+func TestFailoversWithinTheNoiseHaveNoWinner(t *testing.T) {
+	traced := func(engine string, ms ...float64) tracedFailovers {
+		f := tracedFailovers{engine: engine}
+		for _, x := range ms {
+			f.rounds = append(f.rounds, compare.Failover{DetectionUS: 900 * x, ElectionUS: 100 * x})
+		}
+		return f
 	}
-	if got := p.contradictions("kill-leader", []tracedFailover{{slow, "raft"}, {fast, "vsr"}}); len(got) != 0 {
-		t.Errorf("if vsr was faster in the trace: %q", got)
-	}
-}
-
-func TestSimilarFailoversHaveNoWinner(t *testing.T) {
-	got := whySooner([]tracedFailover{{compare.Failover{DetectionUS: 50_000}, "a"}, {compare.Failover{ElectionUS: 55_000}, "b"}})
-	if !strings.Contains(got, "about equally fast") {
-		t.Error(got)
+	for _, all := range [][]tracedFailovers{
+		{traced("raft", 38, 189, 194), traced("vsr", 107, 143, 213)},
+		{traced("raft", 10), traced("vsr", 900)},
+	} {
+		if got := whySooner(all); !strings.Contains(got, "no clear winner") {
+			t.Error(got)
+		}
 	}
 }
 
@@ -87,7 +87,7 @@ func TestPageExplainsItsFiguresOnce(t *testing.T) {
 		x := explained(e.Name, 50_000, 4000, 2)
 		x.Write.Lanes[0].Role = diagram.Leader
 		x.Write.Steps = append(x.Write.Steps, diagram.Step{Kind: diagram.Message, Node: "n2", Peer: "n1", At: 50, End: 60, Text: "Notice"})
-		x.Failovers[0].Rounds[1].Scene = *x.Write
+		x.Failovers[0].Rounds[0].Scene = *x.Write
 		x.Failovers = append(x.Failovers, compare.TracedFailovers{Fault: "kill-leader" + compare.EqualTimeouts, Rounds: x.Failovers[0].Rounds})
 		r.Explanations = append(r.Explanations, x)
 		r.PowerCuts = append(r.PowerCuts, compare.PowerCut{Engine: e.Name, Rounds: []compare.PowerCutRound{{Done: 1234}}})
@@ -98,7 +98,7 @@ func TestPageExplainsItsFiguresOnce(t *testing.T) {
 	}
 	for _, want := range []string{
 		"Why vsr:", "No acknowledged write was lost when all nodes lost power.", "the disks of all nodes fail",
-		"In vsr, suspect_after becomes 500 ms", "A killed leader's port", "Red band", "The median of the traced failovers",
+		"In vsr, suspect_after becomes 500 ms", "A killed leader's port", "Red band", "that is nearest to the mean, without",
 		"a follower of raft suspects", "a Notice tells", "the leader of raft sent 1 message and", "names of its fields",
 		"CPU time per operation at 1 client", "CPU time per operation at 64 clients", "Memory of the largest node",
 	} {
@@ -106,7 +106,7 @@ func TestPageExplainsItsFiguresOnce(t *testing.T) {
 			t.Errorf("the page says %q %d times", want, n)
 		}
 	}
-	for want, times := range map[string]int{`class="legend"`: 1, "13\u00a0%": 1, "separate runs, so their times": 2, "ms to 55": 0, noteMark: 0} {
+	for want, times := range map[string]int{`class="legend"`: 1, "13\u00a0%": 1, "separate runs, so their times": 2, "ms to 55": 0} {
 		if n := bytes.Count(page, []byte(want)); n != times {
 			t.Errorf("the page has %q %d times, expected %d", want, n, times)
 		}
@@ -121,5 +121,5 @@ func visibleText(page []byte) string {
 			text.Write(z.Text())
 		}
 	}
-	return strings.ReplaceAll(text.String(), "\u00a0", " ")
+	return strings.Join(strings.Fields(text.String()), " ")
 }

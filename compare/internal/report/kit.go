@@ -107,23 +107,17 @@ type panel struct {
 	above             vg.Length // extra space for labels, between the plot and the texts above it
 }
 
-// noteMark separates a title from its note. They are one text element, so that the browser places the note: its font may be
-// wider than the one that was measured.
-const noteMark = "\ue000"
-
-var markedNote = regexp.MustCompile(noteMark + `([^<]*)`)
-
 // write draws the words above a panel.
 func (p panel) write(c draw.Canvas) {
 	at := vg.Point{X: c.Min.X, Y: c.Max.Y - 1}
 	title := words(p.ink, normal, true, draw.XLeft, draw.YTop)
 	unit := words(inkQuiet, small, false, draw.XRight, draw.YTop)
 	note := shortenNote(p.note, c.Max.X-at.X-title.Width(p.title)-unit.Width(p.unit)-16)
-	if p.title == "" {
-		c.FillText(words(inkQuiet, normal, false, draw.XLeft, draw.YTop), at, note)
-	} else {
-		c.FillText(title, at, p.title+noteMark+note)
+	if p.title != "" {
+		c.FillText(title, at, p.title)
+		at.X += title.Width(p.title) + 7
 	}
+	c.FillText(words(inkQuiet, normal, false, draw.XLeft, draw.YTop), at, note)
 	c.FillText(unit, vg.Point{X: c.Max.X, Y: at.Y}, p.unit)
 }
 
@@ -172,9 +166,24 @@ func renderPanels(width vg.Length, says string, panels ...panel) template.HTML {
 	svg = svg[strings.Index(svg, ">")+1:]
 	svg = inkMark.ReplaceAllStringFunc(svg, inkName)
 	svg = plainFont.Replace(svg)
-	svg = markedNote.ReplaceAllString(svg, `<tspan class="aside" dx="4"> $1</tspan>`)
+	svg = chartText.ReplaceAllStringFunc(svg, withMeasuredWidth)
 	head := fmt.Sprintf(`<svg role="img" aria-label="%s" viewBox="0 0 %.0f %.0f" style="max-width:%.0fpx">`, html.EscapeString(says), width, height, width)
 	return template.HTML(head + svg) //nolint:gosec // the canvas escapes the texts in svg, and EscapeString the label
+}
+
+// chartText matches a text as the canvas writes it. Its groups are x, y, the style before the font's size, that size, and the text.
+var chartText = regexp.MustCompile(`<text x="([-\d.e]+)" y="([-\d.e]+)" transform="scale\(1, -1\)" style="([^"]*)font-size:(\d+)px[^>]*>([^<]*)`)
+
+// widthOf measures a match of chartText.
+func widthOf(match []string) vg.Length {
+	size, _ := strconv.Atoi(match[4])
+	return words(inkText, vg.Length(size), strings.Contains(match[3], "bold"), draw.XLeft, draw.YTop).Width(html.UnescapeString(match[5]))
+}
+
+// withMeasuredWidth makes a text as wide as the layout has assumed. A browser that lacks the page's fonts would take a
+// wider one, and print neighbours over each other.
+func withMeasuredWidth(text string) string {
+	return strings.Replace(text, ">", fmt.Sprintf(` textLength="%.1f" lengthAdjust="spacingAndGlyphs">`, widthOf(chartText.FindStringSubmatch(text))), 1)
 }
 
 // plainFont removes font settings that the style sheet has, or that are the default.

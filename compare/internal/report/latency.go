@@ -27,27 +27,22 @@ var percentiles = []struct {
 // of the operations, because they say little and would take space.
 const lowest = 0.05
 
-// distribution returns the latency in ms for each share of the operations. It includes a share
-// only if at least ten operations were slower.
-func distribution(l compare.Load) plotter.XYs {
-	var all *hdrhistogram.Histogram
+// distribution returns the typical latency in ms for each share of the operations, as the tables do for their percentiles.
+// It includes a share only if at least ten operations were slower in each round.
+func distribution(l compare.Load) (out plotter.XYs) {
+	var rounds []*hdrhistogram.Histogram
+	fewest := math.Inf(1)
 	for _, r := range l.Rounds {
-		h, err := compare.HistogramOf(r.Latency)
-		switch {
-		case err != nil || h == nil || r.Problem != "":
-		case all == nil:
-			all = h
-		default:
-			all.Merge(h)
+		if h, err := compare.HistogramOf(r.Latency); err == nil && h != nil && r.Problem == "" {
+			rounds, fewest = append(rounds, h), min(fewest, float64(h.TotalCount()))
 		}
 	}
-	if all == nil {
-		return fewPercentiles(l)
-	}
-	var out plotter.XYs
-	n := float64(all.TotalCount())
-	for x := lowest; x <= 4.001 && math.Pow(10, -x)*n >= 10; x += 0.05 {
-		if ms := float64(all.ValueAtPercentile(100*(1-math.Pow(10, -x)))) / 1000; ms > 0 {
+	for x := lowest; x <= 4.001 && math.Pow(10, -x)*fewest >= 10; x += 0.05 {
+		var us []float64
+		for _, h := range rounds {
+			us = append(us, float64(h.ValueAtPercentile(100*(1-math.Pow(10, -x)))))
+		}
+		if ms := compare.Typical(us) / 1000; ms > 0 {
 			out = append(out, plotter.XY{X: x, Y: ms})
 		}
 	}

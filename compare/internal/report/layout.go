@@ -11,28 +11,37 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
-// layout shows the picture of the layout, the latencies for each place of the leader, and the losses of sites.
+// layout shows the places of the leader with a picture, the number of voters, the losses of sites, and each site's latency.
 func (p *page) layout() []section {
 	reaches := compare.Reaches(p.Result)
 	if len(reaches) == 0 {
 		return nil
 	}
-	found := p.finding(compare.Places, "")
+	from := func(topic compare.Topic, id, title, note string) section {
+		f := p.finding(topic, "")
+		return section{ID: id, Title: title, Says: f.Text, Points: f.Notes, Table: p.tableOf(f), Note: note}
+	}
 	leader := reaches[0].Leader
 	if len(p.Advice.Leader) > 0 {
 		leader = p.Advice.Leader[0]
 	}
-	picture := wideAndNarrow(func(w vg.Length) template.HTML { return p.layoutPicture(w, leader, reaches, found.Text) })
-	s := section{ID: "layout", Title: "The leader's place", Says: found.Text, Table: p.reachTable(reaches),
-		Pictures: []template.HTML{picture},
-		Note: "Lines are round trips. Each site has the median latency of its clients while the leader is in " + leader +
-			", and the least that the distances allow. “If lost” is the time until the next write when the site fails, " +
-			"with the leader in it unless it is a standby."}
-	placements := func(w compare.Where) bool {
+	places := from(compare.Places, "layout", "The leader's place",
+		"Lines are round trips. Each site has the median latency of its clients while the leader is in "+leader+
+			", and the least that the distances allow. “If lost” is the time until the next write when the site fails, "+
+			"with the leader in it unless it is a standby. The table has a typical operation; a “best place” is ahead of that engine's others by more than the noise.")
+	places.Pictures = []template.HTML{wideAndNarrow(func(w vg.Length) template.HTML { return p.layoutPicture(w, leader, reaches, places.Says) })}
+	isPlacement := func(w compare.Where) bool {
 		return slices.ContainsFunc(p.Placements, func(x compare.Placement) bool { return x.At() == w.At })
 	}
-	losses := section{ID: "losses", Title: "The loss of a site", Says: p.finding(compare.Losses, "").Text}
-	return []section{p.checked(s, placements), losses}
+	voters := from(compare.Voters, "voters", "The number of voters", "")
+	losses := from(compare.Losses, "losses", "The loss of a site", "")
+	if losses.Table != nil {
+		losses.Note = "The latencies are those of the other sites' clients in the last two seconds of the loss, under the load of the faults. " +
+			"An election chooses the new leader: the brackets say in how many rounds it was there."
+	}
+	sites := from(compare.Least, "sites", "Latency from each site", "“Least” is what the round trips and one sync allow.")
+	sites.Table = p.reachTable(reaches)
+	return []section{p.checked(places, isPlacement), voters, losses, sites}
 }
 
 func (p *page) reachTable(reaches []compare.Reach) *table {
@@ -49,6 +58,8 @@ func (p *page) reachTable(reaches []compare.Reach) *table {
 type card struct {
 	compare.Site
 	leads bool
+	// share is that of its clients' operations.
+	share float64
 	// head names the columns of the rows.
 	head []string
 	rows []cardRow
@@ -74,19 +85,19 @@ func (c card) role() string {
 		words = append(words, "standby")
 	}
 	if c.Clients {
-		words = append(words, "clients")
+		words = append(words, figure.Percent(c.share)+" of clients")
 	}
 	return strings.Join(words, ", ")
 }
 
 func (p *page) cardOf(site compare.Site, leader string, reaches []compare.Reach) card {
-	c := card{Site: site, leads: site.Name == leader, head: []string{"", "", ""}}
+	c := card{Site: site, leads: site.Name == leader, share: p.Work.Layout.ShareOf(site.Name), head: []string{"", "", ""}}
 	c.needsPerson = slices.ContainsFunc(p.Work.Layout.Losses(), func(l compare.Loss) bool { return l.Site == site.Name && l.Remedy != "" })
 	var least *compare.Reach
 	for i, e := range p.Engines {
 		row := cardRow{p.marked(e.Name), engineInk(i), []string{"", "", ""}}
 		for _, x := range reaches {
-			if x.Engine == e.Name && x.Leader == leader && x.Site == site.Name {
+			if x.Engine == e.Name && x.Leader == leader && x.Site == site.Name && x.Load == "" {
 				c.head[0], c.head[1] = "write", "read"
 				row.cells[0], row.cells[1] = x.Write.Show(x.Write.P50us), x.Read.Show(x.Read.P50us)
 				if least == nil || x.Write.LeastUS < least.Write.LeastUS { // an engine in memory needs no sync
@@ -112,6 +123,5 @@ func lossCell(f compare.Fault) string {
 	if f.Outlasted() > 0 {
 		return "stops"
 	}
-	seconds, _ := f.Outage()
-	return figure.Seconds(compare.Typical(seconds))
+	return f.Pause()
 }

@@ -132,7 +132,7 @@ func (d *drawing) card(c card, corner xy, width, height, insideUS float64) {
 	}
 	d.add(`<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.1f" rx="8"/>`, class, corner.x, corner.y, width, height)
 	left, right, y := corner.x+cardPadding, corner.x+width-cardPadding, corner.y+24
-	d.text(xy{left, y}, inkText, `font-size="16" font-weight="bold"`, clip(c.Name, 16, right-left-96))
+	d.text(xy{left, y}, inkText, `font-size="16" font-weight="bold"`, clip(c.Name, 16, right-left-8-float64(words(inkQuiet, 13, false, draw.XLeft, draw.YTop).Width(c.role()))))
 	d.text(xy{right, y}, inkQuiet, `text-anchor="end"`, c.role())
 	for i := range c.Nodes {
 		class := "node"

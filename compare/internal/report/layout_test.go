@@ -23,14 +23,14 @@ func spreadOver(nodes ...int) *compare.Result {
 	for i, e := range r.Engines {
 		r.Engines[i].Group = "the block of " + e.Name + "\n"
 		for _, leader := range l.Sites {
-			round := compare.PlacementRound{Done: 100, Verdict: compare.Verdict{Checked: 10, Linearizable: "yes"}}
+			round := compare.Round{Done: 100, Verdict: compare.Verdict{Checked: 10, Linearizable: "yes"}}
 			for _, from := range l.Sites {
 				least := 10_000 + l.RTTus(leader.Name, from.Name)
 				took := &compare.Latency{P50us: least + 5000 - 4000*float64(i), P99us: 2 * least}
-				got := compare.SiteLatency{Site: from.Name, Writes: took, Reads: took, LeastWriteUS: least, LeastReadUS: least}
+				got := compare.SiteLatency{Site: from.Name, Share: 1 / float64(len(nodes)), Writes: took, Reads: took, LeastWriteUS: least, LeastReadUS: least}
 				round.From = append(round.From, got)
 			}
-			rounds := []compare.PlacementRound{round, round}
+			rounds := []compare.Round{round, round}
 			r.Placements = append(r.Placements, compare.Placement{Engine: e.Name, Leader: leader.Name, Rounds: rounds})
 		}
 	}

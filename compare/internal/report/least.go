@@ -11,11 +11,11 @@ import (
 // finding is about, and the table shows all loads.
 func (p *page) againstLeast() []section {
 	i := slices.IndexFunc(p.findings, func(f compare.Finding) bool { return f.Topic == compare.Least })
-	if i < 0 {
+	if i < 0 || p.Work.Layout != nil {
 		return nil
 	}
 	at, says := p.findings[i].Name, p.findings[i].Text
-	s := section{ID: "least", Title: "Latency against the least possible", Says: says, Halves: true,
+	s := section{ID: "least", Title: "Latency against the least possible", Says: says, Points: p.findings[i].Notes, Halves: true,
 		Note: "Dark: the least possible. A write needs one round trip and one sync, and a linearizable read one round trip. Pale: the rest, so shorter is better."}
 	t := &table{Head: []string{"", "", "least possible", "p50", "p50 ÷ least", "p99", "p99 ÷ least"}}
 	shown := map[string][]compare.Excess{}

@@ -59,7 +59,8 @@ type section struct {
 	Note   string
 	// Broken names the errors in the operations that the section shows, if there are any.
 	Broken string
-	Table  *table
+	// More is a second table.
+	Table, More *table
 }
 
 type fact struct{ Name, Text string }
@@ -250,13 +251,16 @@ func (p *page) faults() []section {
 			continue
 		}
 		s := section{ID: "fault-" + notInIDs.ReplaceAllString(f.Name, "-"), Title: "Fault: " + p.Result.Title(f.Name), Says: f.Text, Table: p.faultTable(f.Name)}
-		s.Points = p.faultPoints(f.Name)
+		s.Points, s.More = p.faultPoints(f.Name), p.tableOf(f)
 		picture := wideAndNarrow(func(w vg.Length) template.HTML { return p.timelines(w, f.Name, f.Text) })
 		if picture != "" {
 			s.Pictures = []template.HTML{picture}
 			s.Note = "Each chart shows the round whose time without writes is nearest to the mean. Red band: no write was acknowledged for " +
 				figure.Seconds(p.Work.OutageMinS()) + " or more. Grey band: a stall, with less than a quarter of the usual answers. " +
 				"The table covers all rounds. Its throughput is that of a tenth of a second, compared with before the fault."
+			if s.More != nil {
+				s.Note += " “During” is the fault's last two seconds."
+			}
 			if model := (compare.Fault{Name: f.Name}).Model(); model != "" {
 				s.Note += " This fault is a model. " + model
 			}

@@ -4,7 +4,9 @@ package report
 
 import (
 	"bytes"
+	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +14,7 @@ import (
 	"testing"
 
 	"golang.org/x/net/html"
+	"gonum.org/v1/plot/vg"
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/internal/planted"
@@ -100,11 +103,64 @@ func TestPageIsSelfContained_extended(t *testing.T) {
 		if strings.Contains(string(page), "NaN") || strings.Contains(string(page), "Inf") {
 			t.Errorf("%s: a chart has an invalid coordinate", name)
 		}
+		for _, pair := range overprinted(string(page)) {
+			t.Errorf("%s: %s", name, pair)
+		}
 		if dir := os.Getenv("REPORT_DIR"); dir != "" {
 			if err := os.WriteFile(filepath.Join(dir, name+".html"), page, 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
+	}
+}
+
+// overprinted returns the pairs of labels that cover each other in a chart.
+func overprinted(page string) (pairs []string) {
+	for svg := range strings.SplitSeq(page, "</svg>") {
+		boxes := map[vg.Rectangle]string{}
+		for _, m := range chartText.FindAllStringSubmatch(svg, -1) {
+			var at vg.Point
+			var size vg.Length
+			_, _ = fmt.Sscan(m[1]+" "+m[2]+" "+m[4], &at.X, &at.Y, &size)
+			what := strings.TrimSpace(html.UnescapeString(m[5]))
+			box := vg.Rectangle{Min: at.Sub(vg.Point{Y: 0.75 * size}), Max: at.Add(vg.Point{X: widthOf(m), Y: 0.15 * size})}
+			for other, text := range boxes {
+				if what != "" && text != "" && overlap(box, other) {
+					pairs = append(pairs, fmt.Sprintf("%q covers %q", what, text))
+				}
+			}
+			boxes[box] = what
+		}
+	}
+	return pairs
+}
+
+func TestLabelsOfSimilarEnginesDoNotOverprint(t *testing.T) {
+	twins := []planted.Engine{planted.Two[0], planted.Two[0], planted.Two[0]}
+	twins[1].Name, twins[2].Name = "raft:boltdb", "raft:wal"
+	p := &page{Result: planted.Result(twins, planted.Options{Clients: []int{1, 64, 512}, Rounds: 1, Noise: 0.02})}
+	for _, width := range []vg.Length{wide, narrow} {
+		chart := string(p.curves(width, false, ""))
+		if pairs := overprinted(chart); len(pairs) > 0 || !strings.Contains(chart, ">64<") || strings.Count(chart, "textLength") != strings.Count(chart, "<text") {
+			t.Errorf("%q, or a label is missing in\n%s", pairs, chart)
+		}
+	}
+}
+
+// One slow round must not put an engine behind in a chart, while the table has it ahead.
+func TestChartsHaveTheFiguresOfTheTables(t *testing.T) {
+	r := planted.Result(planted.Two[:1], planted.Options{Clients: []int{1, 512}, Rounds: 2})
+	l := r.Loads[0]
+	l.Rounds = []compare.Round{r.Loads[0].Rounds[0], r.Loads[1].Rounds[0]}
+	l.Rounds[1].Cost.LeaderCPUus = new(5000.0)
+	near := func(a, b float64) bool { return math.Abs(a/b-1) < 0.02 }
+	p50 := compare.Typical(l.Believed(func(r compare.Round) float64 { return r.Latency.P50us }))
+	if drawn := distribution(l)[5]; !near(drawn.X, nines(0.5)) || !near(1000*drawn.Y, p50) {
+		t.Errorf("the median is %g µs, and drawn at %v", p50, drawn)
+	}
+	cpu := compare.Typical(l.Believed(func(r compare.Round) float64 { us, _ := r.Cost.CPUus(); return us }))
+	if _, drawn := costs[0].typical(l); !near(drawn, cpu) {
+		t.Errorf("the CPU time is %g µs, and drawn as %g", cpu, drawn)
 	}
 }
 

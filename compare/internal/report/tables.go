@@ -2,7 +2,6 @@ package report
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -66,6 +65,28 @@ func (t *table) grouped() *table {
 	return t
 }
 
+// tableOf returns the table of a finding, or nil.
+func (p *page) tableOf(f compare.Finding) *table {
+	if len(f.Rows) == 0 {
+		return nil
+	}
+	t := &table{}
+	for _, name := range f.Head {
+		t.Head = append(t.Head, p.Unbroken(name))
+	}
+	for _, cells := range f.Rows {
+		if f.Head[1] == "" {
+			t.Rows = append(t.Rows, p.row(cells[0], cells[1], cells[2:]...))
+		} else {
+			t.Rows = append(t.Rows, row{Part: cells[0], Cells: cells[1:]})
+		}
+	}
+	if f.Head[1] == "" {
+		return t.grouped()
+	}
+	return t
+}
+
 // Of returns the heading of a row's nth cell, which narrow pages show beside each cell.
 func (t *table) Of(n int) string {
 	names := 1 // number of headings before the heading of Cells[0]
@@ -123,7 +144,7 @@ func (p *page) ofBest(l compare.Load) string {
 		return "100 %"
 	}
 	r := compare.RatioOf(l.Believed(perSecond), best.Believed(perSecond))
-	if o := r.Outcome(); o == compare.TooFew || o == compare.Different {
+	if r.Outcome() == compare.Different {
 		return figure.Percent(r.Times)
 	}
 	return figure.Percent(r.Times) + ", unclear"
@@ -170,14 +191,10 @@ func (p *page) faultTable(name string) *table {
 			if f.Engine != e.Name || f.Name != name || len(f.Rounds) == 0 {
 				continue
 			}
-			seconds, never := f.Outage()
-			after, span := "never", ""
+			seconds, _ := f.Outage()
+			span := ""
 			if len(seconds) > 0 {
-				after = figure.Seconds(compare.Typical(seconds))
 				span = between(figure.Seconds(slices.Min(seconds)), figure.Seconds(slices.Max(seconds)))
-				if never > 0 {
-					span += fmt.Sprintf(", %d × never", never)
-				}
 			}
 			var dips []float64
 			errors, retries := int64(0), int64(0)
@@ -187,7 +204,7 @@ func (p *page) faultTable(name string) *table {
 					errors += n
 				}
 			}
-			t.Rows = append(t.Rows, p.row("", e.Name, after, span, figure.Percent(slices.Min(f.Kept())),
+			t.Rows = append(t.Rows, p.row("", e.Name, f.Pause(), span, figure.Percent(slices.Min(f.Kept())),
 				figure.Seconds(compare.Typical(dips)), figure.Whole(errors), figure.Whole(retries)))
 			t.Rows[len(t.Rows)-1].Shares = f.Shares()
 		}

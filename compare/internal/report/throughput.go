@@ -74,12 +74,10 @@ func (p *page) curves(width vg.Length, open bool, says string) template.HTML {
 		if width > 500 && !open { // wide enough to show the unit
 			points[0].label = points[0].at
 		}
-		for j := range points {
-			if width <= 500 && len(p.Engines) > 2 {
-				points[j].label = "" // the labels would overlap
-			}
-		}
 		for _, pt := range points {
+			if pt.label != "" {
+				ends.points = append(ends.points, name{XY: plotter.XY{X: pt.x, Y: pt.p50ms}, text: pt.label})
+			}
 			lowX, highX = min(lowX, pt.x), max(highX, pt.x)
 			lowY, highY = min(lowY, pt.p50ms), max(highY, pt.p99ms)
 		}
@@ -131,11 +129,6 @@ func (l curve) Plot(c draw.Canvas, p *plot.Plot) {
 		c.DrawGlyphNoClip(draw.GlyphStyle{Color: l.ink, Radius: 4.5, Shape: l.shape}, line[i])
 		if pt.missed {
 			c.DrawGlyphNoClip(draw.GlyphStyle{Color: inkPaper, Radius: 2.8, Shape: l.shape}, line[i])
-		}
-		if i == len(l.points)-1 { // on the right, because the line may run below the last point
-			c.FillText(words(inkQuiet, small, false, draw.XLeft, draw.YCenter), line[i].Add(vg.Point{X: 8}), pt.label)
-		} else {
-			c.FillText(words(inkQuiet, small, false, draw.XCenter, draw.YTop), line[i].Add(vg.Point{Y: -7}), pt.label)
 		}
 	}
 }

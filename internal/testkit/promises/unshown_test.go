@@ -16,7 +16,7 @@ var unshown = map[string]int{
 	"clustersim":                   1,
 	"clustertest":                  0,
 	"cmd/cli":                      0,
-	"compare":                      96,
+	"compare":                      95,
 	"compare/command":              4,
 	"diarchy":                      12,
 	"discovery":                    47,
