@@ -52,6 +52,19 @@ func (g *GroupInfo) TermText(t engine.Term, own func(engine string, t engine.Ter
 	return fmt.Sprintf("%s of era %d", text, era.Number)
 }
 
+// SwitchReason says why the group begins an era. A switch must be under way.
+func (g *GroupInfo) SwitchReason() string {
+	switch w := g.Switch; {
+	case w.ChangesMembers():
+		return "the group changes its members"
+	case w.Purge:
+		return "the group purges its log"
+	case w.Settings.Engine == g.Engine:
+		return "the group changes the settings of its engine"
+	}
+	return "the group switches from " + g.Engine + " to " + g.Switch.Settings.Engine
+}
+
 // ErasText explains the group's era or its switch in one sentence; "" if it has never tried one. Its
 // argument is that of GroupStatus.SwitchProgress.
 func (g *GroupInfo) ErasText(progress string) string {
@@ -63,7 +76,7 @@ func (g *GroupInfo) ErasText(progress string) string {
 	case g.CalledOff != "":
 		return fmt.Sprintf("the latest switch was called off, and the group has stayed on %s: %s", g.EngineSettings(), g.CalledOff)
 	case g.Era.Number > 0:
-		return fmt.Sprintf("era %d: each switch of the engine begins an era, as does a change of members on a partial engine; this one runs on %s", g.Era.Number, g.EngineSettings())
+		return fmt.Sprintf("era %d: each switch of the engine begins an era, as do a purge and a change of members on a partial engine; this one runs on %s", g.Era.Number, g.EngineSettings())
 	}
 	return ""
 }
@@ -86,15 +99,19 @@ func (s *GroupStatus) SwitchProgress() string {
 			entered++
 		}
 	}
+	what, runs := "engine", "on"
+	if w.Settings.Equal(s.EngineSettings()) {
+		what, runs = "era", "in"
+	}
 	switch {
 	case w.ChangesMembers() && entered > 0:
 		return fmt.Sprintf("the new members serve, and %d of %d have a snapshot in their era", anchored, len(w.Members))
 	case w.ChangesMembers():
 		return fmt.Sprintf("the old members still serve, and %d of the %d new ones are ready", started, len(w.Members))
 	case entered > 0:
-		return fmt.Sprintf("the group runs on the new engine, and %d of %d members have a snapshot there", anchored, len(w.Members))
+		return fmt.Sprintf("the group runs %s the new %s, and %d of %d members have a snapshot there", runs, what, anchored, len(w.Members))
 	case w.Decided:
-		return "it is decided, and the old engine still takes the commands"
+		return "it is decided, and the old " + what + " still takes the commands"
 	}
-	return fmt.Sprintf("%d of %d members have started the new engine", started, len(w.Members))
+	return fmt.Sprintf("%d of %d members have started the new %s", started, len(w.Members), what)
 }

@@ -16,7 +16,8 @@ type Leadership struct {
 	Before engine.NodeID `json:"before,omitempty"`
 	// At is when this replica learned of the change, by its own clock.
 	At time.Time `json:"at"`
-	// Gap is the time between the previous leader's last message and At.
+	// Gap is the time between the previous leader's last message and At. On a leader that has handed over,
+	// it counts from the beginning of the hand-over.
 	Gap time.Duration `json:"gap,omitempty"`
 	// Handed is true if the previous leader handed over, and false if it failed. Why is
 	// the reason for the hand-over. Only the previous leader's replica knows the reason.

@@ -96,7 +96,7 @@ func (c *course) leadSeal(ctx context.Context, info *service.GroupInfo, term eng
 	case ready:
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 		defer cancel()
-		return c.g.SealEra(ctx)
+		return c.g.SealEra(ctx, info.SwitchReason())
 	case !begun && c.waited(era, "prepare") > c.prepareLimit():
 		return c.revoke(ctx, info)
 	}

@@ -96,10 +96,10 @@ func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Pos
 	return at, err
 }
 
-// SealEra, called on the leader, ends the present era.
-func (g *Group) SealEra(ctx context.Context) error {
+// SealEra, called on the leader, ends the present era. The reason is for service.Leadership.
+func (g *Group) SealEra(ctx context.Context, why string) error {
 	defer g.consensus.leave(ctx)()
-	return g.leaders.handOver(g.consensus.status().Term, "the group has switched its engine", func() error { return g.consensus.log.Seal(ctx) })
+	return g.leaders.handOver(g.consensus.status().Term, why, func() error { return g.consensus.log.Seal(ctx) })
 }
 
 // CheckSnapshots returns ErrUnsupported if the machine has no snapshots, and ErrConflict while they fail.

@@ -109,7 +109,7 @@ func (r *rig) switchAndWrite() (next *fakeengine.Engine, prepare func()) {
 	}
 	r.mustAdd(7, service.Session{})
 	prepare()
-	r.must(r.g.SealEra(r.ctx()))
+	r.must(r.g.SealEra(r.ctx(), "a test"))
 	r.mustAdd(1, service.Session{})
 	r.engine.CommitUnknown, next.CommitUnknown = true, true
 	return next, prepare

@@ -20,7 +20,7 @@ func TestLeaderships(t *testing.T) {
 	see(20, engine.Status{Term: 1, Leader: "a", LeaderContact: at(20)}) // the leader is unchanged
 	see(500, engine.Status{Term: 2, LeaderContact: at(400)})            // leader a has failed
 	see(600, engine.Status{Term: 3, Leader: "b", LeaderContact: at(600)})
-	l.noteHandOver(3, "its machine is slow")
+	l.noteLeaving(leaving{3, "its machine is slow", at(899)})
 	see(900, engine.Status{Term: 4, LeaderContact: at(899)})
 	see(901, engine.Status{Term: 4, Leader: "c", LeaderContact: at(901)})
 	see(950, engine.Status{Term: 5, Leader: "b", LeaderContact: at(950), Handed: true})
@@ -44,6 +44,27 @@ func TestLeaderships(t *testing.T) {
 	}
 	if got := l.newest(); len(got) != leadershipsMax || got[leadershipsMax-1].Term != 10+3*leadershipsMax-1 {
 		t.Errorf("%d are kept, the newest of term %d", len(got), got[len(got)-1].Term)
+	}
+}
+
+func TestGapIsThatOfItsOwnChange(t *testing.T) {
+	at := func(s int64) time.Time { return time.Unix(1000+s, 0) }
+	follows := engine.Status{Term: 1, Leader: "a"}
+	for name, c := range map[string]struct {
+		seen []engine.Status // one a second, before b leads
+		gap  time.Duration
+	}{
+		"after it was cut off": {[]engine.Status{follows, {Term: 1, LeaderContact: at(0)}, follows}, 0},
+		"after it has voted":   {[]engine.Status{follows, {Term: 1, LeaderContact: at(0)}, {Term: 2, LeaderContact: at(2)}}, 3 * time.Second},
+		"after it has led":     {[]engine.Status{{Term: 1, Leader: "a", Role: engine.RoleLeader}, {Term: 1, LeaderContact: at(-50)}}, time.Second},
+	} {
+		var l leaderships
+		for i, s := range append(c.seen, engine.Status{Term: 2, Leader: "b"}) {
+			l.observe(&s, 0, at(int64(i)))
+		}
+		if got := l.newest(); len(got) != 2 || got[1].Gap != c.gap {
+			t.Errorf("%s: %+v, expected a gap of %s", name, got, c.gap)
+		}
 	}
 }
 
