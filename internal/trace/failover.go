@@ -37,7 +37,7 @@ const settleUS = 10_000
 
 // Failover analyses the replacement of r.Leader, whose fault was at r.From. The text follows that node's name: "killed".
 func (r *Recording) Failover(fault string) (Failover, error) {
-	all := r.steps()
+	all := slices.DeleteFunc(r.steps(), func(s step) bool { return s.event.Group != "" && s.event.Era != r.era })
 	elected := slices.IndexFunc(all, func(s step) bool { return s.Role == diagram.Leader && s.Node != r.Leader })
 	if elected < 0 {
 		return Failover{}, errNoFailover

@@ -23,7 +23,7 @@ type Recorder struct {
 	// dropped is the time of the latest event that has left the ring.
 	dropped int64
 	// states has the last change of each replica's role, and of each node's fault, that has left the ring.
-	states map[[2]string]Event
+	states map[Source]Event
 	names  map[engine.NodeID]string
 	groups map[string]bool
 	watch  func(*Event)
@@ -31,7 +31,7 @@ type Recorder struct {
 
 // NewRecorder returns a Recorder that keeps so many events.
 func NewRecorder(capacity int) *Recorder {
-	return &Recorder{capacity: capacity, states: map[[2]string]Event{}, names: map[engine.NodeID]string{}, groups: map[string]bool{}}
+	return &Recorder{capacity: capacity, states: map[Source]Event{}, names: map[engine.NodeID]string{}, groups: map[string]bool{}}
 }
 
 // Add records an event.
@@ -49,7 +49,7 @@ func (r *Recorder) Add(e Event) {
 		old := &r.ring[at]
 		r.dropped = max(r.dropped, old.At)
 		if changesState(old) {
-			r.states[[2]string{old.Group, old.Node}] = *old
+			r.states[old.Source] = *old
 		}
 		*old = e
 	}
@@ -84,8 +84,9 @@ type Recording struct {
 	// From is that moment, and Lanes has the roles then.
 	From  int64
 	Lanes []diagram.Lane
-	// Leader is the node that led then, or "". Engine is its engine.
+	// Leader is the node that led then, or "". Engine is its engine, and "era" its Source.Era.
 	Leader, Engine string
+	era            engine.UUID
 	// Events are in the order of their times.
 	Events []Event
 	names  map[engine.NodeID]string
@@ -126,14 +127,20 @@ func (r *Recorder) Since(group string, from time.Time) (*Recording, error) {
 // setLanes finds the roles that the earlier events leave. A replica that starts later begins as stopped.
 func (r *Recording) setLanes(earlier []Event) {
 	roles, down := map[string]string{}, map[string]bool{}
-	for _, e := range r.Events {
-		if e.Group != "" {
-			roles[e.Node] = diagram.Stopped
+	for _, events := range [][]Event{earlier, r.Events} {
+		for _, e := range events {
+			if e.Group != "" {
+				roles[e.Node] = diagram.Stopped
+			}
 		}
 	}
+	r.era = presentEra(earlier)
 	for _, e := range earlier {
 		if e.Kind != engine.TraceRole {
 			down[e.Node] = e.Kind == Down
+			continue
+		}
+		if e.Era != r.era {
 			continue
 		}
 		roles[e.Node] = e.Role.String()
@@ -150,6 +157,25 @@ func (r *Recording) setLanes(earlier []Event) {
 	if roles[r.Leader] != diagram.Leader {
 		r.Leader = ""
 	}
+}
+
+// presentEra returns the era of the newest leader that still leads, or else that of the newest role.
+// An era that has ended reports its last roles after the next one has elected its leader.
+func presentEra(earlier []Event) (era engine.UUID) {
+	superseded := map[Source]bool{}
+	for _, e := range slices.Backward(earlier) {
+		if e.Kind != engine.TraceRole || superseded[e.Source] {
+			continue
+		}
+		if e.Role == engine.RoleLeader {
+			return e.Era
+		}
+		if len(superseded) == 0 {
+			era = e.Era
+		}
+		superseded[e.Source] = true
+	}
+	return era
 }
 
 // micros returns a time as it is in a Step.

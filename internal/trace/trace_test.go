@@ -185,3 +185,25 @@ func TestChatterCountsWhatNobodyAskedFor(t *testing.T) {
 		t.Errorf("%d alone, and %d with a stray message", alone, with)
 	}
 }
+
+// The old engine of a switch stops after the new one has a leader, and until then it holds elections of its own.
+func TestFailoverAfterASwitch(t *testing.T) {
+	for _, capacity := range []int{6, 100} {
+		s := newScript(capacity)
+		next := func(n int, node string, role engine.Role) {
+			s.Add(Event{ms(n).UnixNano(), Source{Node: node, Group: "g", Engine: "next", Era: engine.UUID{1}}, event{Kind: engine.TraceRole, Role: role}})
+		}
+		next(-8, "a", engine.RoleLeader)
+		next(-8, "b", engine.RoleFollower)
+		next(-8, "c", engine.RoleFollower)
+		s.at(-7, "a", event{Kind: engine.TraceRole, Role: engine.RoleStopped})
+		s.at(10, "c", event{Kind: engine.TraceRole, Role: engine.RoleLeader})
+		next(20, "b", engine.RoleCandidate)
+		next(25, "b", engine.RoleLeader)
+		r := s.since(t, 0)
+		f, err := r.Failover("killed")
+		if r.Leader != "a" || r.Engine != "next" || err != nil || f.DetectionUS != 20_000 || f.ElectionUS != 5_000 {
+			t.Errorf("%s led on %s: %+v, %v", r.Leader, r.Engine, f, err)
+		}
+	}
+}
