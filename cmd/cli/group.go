@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 )
 
@@ -166,7 +167,11 @@ type replicaRow struct {
 	Number    uint64 `json:"number"`
 	Snapshot  uint64 `json:"snapshot"`
 	// Lag is the number of entries behind the leader, or -1 if unknown.
-	Lag       int64         `json:"lag"`
+	Lag int64 `json:"lag"`
+	// Behind is the number of commands behind the most advanced replica, or -1 if unknown. Silence is for how
+	// long the leader has not heard from a replica that cannot be reached.
+	Behind    int64         `json:"commands_behind"`
+	Silence   time.Duration `json:"silence,omitempty"`
 	Machine   string        `json:"machine"`
 	Restarts  int64         `json:"machine_restarts"`
 	Details   machineRow    `json:"machine_details"`
@@ -191,7 +196,11 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 	s.Problems = append(s.Problems, a.GetProblems()...)
 	s.Health, s.Usage, s.States = groupHealthOf(a.GetHealth()), groupUsage(a), statesRowOf(a)
 	s.Consumers = consumerRows(a.GetConsumers())
+	var progress []service.ReplicaStatus
 	for _, r := range a.GetReplicas() {
+		progress = append(progress, service.ReplicaStatus{Reachable: r.GetReachable(), Applied: engine.Position(r.GetApplied()), Number: r.GetNumber()})
+	}
+	for i, r := range a.GetReplicas() {
 		problems := slices.DeleteFunc([]string{r.GetError(), r.GetWarning(), r.GetMachine().GetError()}, func(p string) bool { return p == "" })
 		s.Replicas = append(s.Replicas, replicaRow{
 			Node: cmp.Or(r.GetName(), names(r.GetNode())), ID: r.GetNode(), Reachable: r.GetReachable(), Role: r.GetRole(), Suffrage: r.GetSuffrage(),
@@ -200,7 +209,11 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 			Skipped: r.GetSkipped(), Condition: r.GetCondition(), CatchUp: time.Duration(r.GetCatchUp()),
 			Capture: service.CaptureStatus{For: r.GetCaptureFor(), Lasted: time.Duration(r.GetCaptureLasted())},
 			Problem: strings.ReplaceAll(strings.Join(problems, "; "), "\n", "; "),
+			Behind:  health.CommandsBehind(&progress[i], progress),
 		})
+		if !r.GetReachable() {
+			s.Replicas[i].Silence = time.Duration(r.GetLagAge())
+		}
 	}
 	slices.SortFunc(s.Replicas, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID)) })
 	return s
@@ -266,18 +279,15 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	fmt.Fprintln(w, s.States.text())
 	rows := [][]string{}
 	for _, r := range s.Replicas {
-		role, lag := r.Role, "unknown"
+		role, number := r.Role, fmt.Sprint(r.Number)
 		if !r.Reachable {
-			role = "not reachable"
+			role, number = "not reachable", "-"
 		} else if role == "stopped" && r.Machine == "starting" && r.Problem == "" {
 			role = "starting"
 		}
-		if r.Lag >= 0 {
-			lag = fmt.Sprint(r.Lag)
-		}
-		rows = append(rows, []string{r.Node, role, r.Suffrage, fmt.Sprint(r.Commit), fmt.Sprint(r.Applied), lag, r.conditionText(), orDash(s.short(r.Problem))})
+		rows = append(rows, []string{r.Node, role, r.Suffrage, number, r.behindText(), r.conditionText(), orDash(s.short(r.Problem))})
 	}
-	if err := writeTable(w, []string{"NODE", "ROLE", "SUFFRAGE", "COMMIT", "APPLIED", "LAG", "CONDITION", "PROBLEM"}, rows); err != nil {
+	if err := writeTable(w, []string{"NODE", "ROLE", "SUFFRAGE", "COMMAND", "BEHIND", "CONDITION", "PROBLEM"}, rows); err != nil {
 		return err
 	}
 	if err := printMachines(w, s.Replicas); err != nil {
@@ -299,6 +309,17 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	}
 	s.printProblems(w)
 	return nil
+}
+
+// behindText is in commands or in time, because log positions and entries differ between engines.
+func (r *replicaRow) behindText() string {
+	switch {
+	case r.Behind >= 0:
+		return english.Plural(int(r.Behind), "command", "")
+	case r.Silence > 0:
+		return "silent for " + age(r.Silence)
+	}
+	return "unknown"
 }
 
 func (r *replicaRow) conditionText() string {

@@ -97,6 +97,22 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 	return c, catchUp
 }
 
+// CommandsBehind returns how many commands a replica has yet to execute, to be where the most advanced one of "all" is.
+// Unlike log positions, commands mean the same on every engine. The result is -1 if the numbers cannot be compared: a
+// restore or a recovery makes them jump, which shows because each command takes a position.
+func CommandsBehind(r *service.ReplicaStatus, all []service.ReplicaStatus) int64 {
+	first := r
+	for i := range all {
+		if all[i].Applied > first.Applied {
+			first = &all[i]
+		}
+	}
+	if !r.Reachable || first.Number < r.Number || first.Number-r.Number > uint64(first.Applied-r.Applied) {
+		return -1
+	}
+	return int64(first.Number - r.Number)
+}
+
 // IsFull reports whether a replica stores nothing for lack of disk.
 func IsFull(s *service.ReplicaStatus) bool {
 	return strings.HasPrefix(s.Warning, engine.WarningDiskFull)
