@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -16,7 +17,7 @@ func (s *Server) newPage() *page.Page {
 	return page.New(page.Config{
 		Source: s.svc, NumbersOf: s.numbers, Keys: true, Name: s.svc.Self().Name, Version: s.cfg.Version,
 		TermText: s.cfg.TermText, Explain: s.cfg.Explain, Missing: s.missing, Logger: s.cfg.Logger,
-		ShowsOutput: s.pageShows(outputNeeds), ShowsHistory: s.pageShows(historyNeeds),
+		ShowsCluster: s.pageShows(need{reader, clusterData}), ShowsOutput: s.pageShows(outputNeeds), ShowsHistory: s.pageShows(historyNeeds),
 	})
 }
 
@@ -61,6 +62,19 @@ func pageError(err error) error {
 
 func asset(f func(http.ResponseWriter, *http.Request) error) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error { return f(w, r.Request) }
+}
+
+// refusePage answers a request for a page that has failed. It returns false if the sender is no browser, and expects JSON.
+func refusePage(w http.ResponseWriter, r *http.Request, err error) bool {
+	switch e := engine.AsError(err); {
+	case e.Code == pb.CodeUnauthenticated:
+		askForToken(w)
+	case strings.Contains(r.Header.Get("Accept"), "text/html"):
+		_ = page.Refuse(w, r, pb.RowOf(string(e.Code)).HTTP, e.Message) // fails only if the browser has gone
+	default:
+		return false
+	}
+	return true
 }
 
 // askForToken makes the browser ask its user for a token.

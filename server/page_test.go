@@ -61,6 +61,16 @@ func TestKeysPage(t *testing.T) {
 	}
 }
 
+func TestOnlyABrowserGetsARefusalAsAPage(t *testing.T) {
+	p := serve(t, nil)
+	for _, path := range []string{"/?misspelt", "/groups/orders/kv?misspelt"} {
+		p.want(p.do("GET", path, ""), 400, "invalid")
+		if r := p.do("GET", path, "", "Accept: text/html,*/*"); r.status != 400 || !strings.Contains(r.body, "<h1>Bad Request</h1>") {
+			t.Errorf("%s: %d %s", path, r.status, r.body)
+		}
+	}
+}
+
 func TestPageWorksUnderAPathPrefix(t *testing.T) {
 	p := serve(t, nil)
 	link := regexp.MustCompile(`(?:href|src|action)="([^":]*)"`)

@@ -180,8 +180,7 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request, who sender) string
 		s.count(name, w)
 		panic(http.ErrAbortHandler)
 	}
-	if rt != nil && (rt.path == "/" || rt.path == keysPath) && engine.AsError(err).Code == pb.CodeUnauthenticated {
-		askForToken(w)
+	if rt != nil && (rt.path == "/" || rt.path == keysPath) && refusePage(w, r, err) {
 		return name
 	}
 	if engine.AsError(err).Code == pb.CodeMethodNotAllowed {

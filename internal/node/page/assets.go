@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 //go:embed page.html
@@ -74,6 +76,9 @@ func (p *Page) draw(v *view) ([]part, error) {
 	} else if v.Machine != nil { // a halt needs much room, and must not move the rest
 		names = append(names, machineParts...)
 	}
+	if p.cfg.Alert != nil {
+		v.Alert, names = p.cfg.Alert(), slices.Insert(names, 0, "alert")
+	}
 	var out []part
 	for _, name := range names {
 		var html template.HTML
@@ -83,6 +88,7 @@ func (p *Page) draw(v *view) ([]part, error) {
 			html, err = execute(name, v)
 		case p.cfg.Panel != nil:
 			html, err = p.cfg.Panel(v.scene)
+			html = visible(string(html))
 		default:
 			continue
 		}
@@ -97,12 +103,21 @@ func (p *Page) draw(v *view) ([]part, error) {
 func execute(name string, data any) (template.HTML, error) {
 	var b strings.Builder
 	err := templates.ExecuteTemplate(&b, name, data)
-	return template.HTML(b.String()), err //nolint:gosec // html/template has escaped the values
+	return visible(b.String()), err
+}
+
+// visible escapes the characters that could hide or reorder text, such as U+202E. Every page passes through it, so
+// no field needs care. Links are not affected, because they are percent-encoded.
+func visible(html string) template.HTML {
+	return template.HTML(display.Text(strings.ReplaceAll(html, "\r\n", "\n"))) //nolint:gosec // html/template has escaped the values
 }
 
 // document is a complete HTML page. It is live if it has a Clock.
 type document struct {
 	Title, Clock, Group  string
+	Old                  string // as in view
+	Script               bool   // it needs the script, although it is not live
+	Confined             bool   // the viewer may open no other page
 	Root                 string // the path to the front page; all links are relative, so that a proxy can add a prefix
 	Reload               bool   // reload the page in a browser without JavaScript
 	Parts                []part
@@ -111,8 +126,12 @@ type document struct {
 }
 
 func (p *Page) write(w http.ResponseWriter, status int, d document) error {
-	d.Name, d.Version, d.Stamp, d.Links = p.cfg.Name, p.cfg.Version, stamp, p.cfg.Panel == nil
-	d.Root = cmp.Or(d.Root, "./")
+	d.Name, d.Version, d.Links = p.cfg.Name, p.cfg.Version, p.cfg.Panel == nil && !d.Confined
+	return d.write(w, status)
+}
+
+func (d document) write(w http.ResponseWriter, status int) error {
+	d.Root, d.Stamp = cmp.Or(d.Root, "./"), stamp
 	html, err := execute("page", d)
 	if err != nil {
 		return err

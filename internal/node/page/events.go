@@ -94,7 +94,7 @@ func (p *Page) events(v *view, sent map[string]template.HTML) (out []byte, err e
 			out = appendEvent(out, "part", part)
 		}
 	}
-	return appendEvent(out, "time", map[string]string{"clock": v.Clock, "title": v.Title}), nil
+	return appendEvent(out, "time", map[string]string{"clock": v.Clock, "title": v.Title, "old": v.Old}), nil
 }
 
 func appendEvent(out []byte, name string, data any) []byte {

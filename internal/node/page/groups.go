@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -18,6 +19,7 @@ import (
 type groupView struct {
 	Name, Engine, Class, Machine string
 	Leader, Term                 string
+	Old                          string // as view.Old, for the group's status
 	Eras                         string // explains its era, or its switch
 	Switching                    bool
 	Usage                        string // its size, if it has a quota
@@ -47,8 +49,7 @@ type replicaView struct {
 	Leads, Silent     bool
 	Spans             []span
 	Words             string // description of the bar for screen readers
-	Applied           string
-	Behind            string
+	Number, Behind    string // in commands, because log positions differ between engines
 	Condition, Detail string
 	Bad               bool
 }
@@ -79,6 +80,7 @@ func newAxis(now time.Time, groups []*groupState) *axis {
 
 func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axis) groupView {
 	out := groupView{Name: s.Name, Engine: s.Engine, Class: v.colour[s.Engine], Machine: s.Machine, Memory: s.Durability == "memory"}
+	out.Old = v.oldSince(g.statusAt, g.err)
 	if s.Usage.Quota != 0 {
 		out.Usage = health.DescribeUsage(s.Usage)
 	}
@@ -86,15 +88,19 @@ func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axi
 		out.Keys = out.Keys || p.cfg.Keys && r.Machine.Name == kv.Name
 	}
 	if g.statusAt.IsZero() {
-		out.Leader = s.Leader
+		out.Leader, out.Old = s.Leader, v.Old
 	} else if g.status.Leader != "" {
 		out.Leader = v.name(g.status.Leader)
 	}
 	if g.status.Term != 0 {
 		out.Term = g.status.TermText(g.status.Term, p.cfg.TermText)
 	}
-	if out.Eras = g.status.ErasText(g.status.SwitchProgress()); g.status.Switch != nil {
-		out.Engine, out.Switching = g.status.Engine+" → "+g.status.Switch.Settings.Engine, true
+	out.Eras = g.status.ErasText(g.status.SwitchProgress())
+	if w := g.status.Switch; w != nil {
+		out.Switching, out.Eras = true, g.status.SwitchReason()+": "+g.status.SwitchProgress()
+		if w.Settings.Engine != g.status.Engine {
+			out.Engine = g.status.Engine + " → " + w.Settings.Engine
+		}
 	}
 	out.replicas(v, g)
 	out.speed(v, g, a)
@@ -103,7 +109,9 @@ func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axi
 
 func (out *groupView) replicas(v *view, g *groupState) {
 	from, to := uint64(math.MaxUint64), uint64(0)
+	var lastSeen []service.ReplicaStatus
 	for _, r := range g.replicas {
+		lastSeen = append(lastSeen, r.ReplicaStatus)
 		from = min(from, uint64(max(r.First, 1))-1, uint64(r.Snapshot))
 		to = max(to, uint64(r.Last), uint64(r.Applied))
 	}
@@ -120,44 +128,51 @@ func (out *groupView) replicas(v *view, g *groupState) {
 		if r.Condition == string(service.Fit) {
 			r.Condition = "healthy"
 		}
+		if out.Old != "" {
+			r.Condition, r.Detail, r.Leads, r.Silent, r.Bad = unknown, "was "+r.Condition, false, true, false
+		}
 		if !known {
-			r.Words, r.Applied = "this replica has not reported yet", "unknown"
+			r.Words, r.Number = "this replica has not reported yet", unknown
 			out.Replicas = append(out.Replicas, r)
 			continue
 		}
 		r.Spans = bar(from, to, []mark{{"saved", uint64(last.Snapshot)}, {"applied", uint64(last.Applied)}, {"committed", uint64(last.Commit)}, {"stored", uint64(last.Last)}})
-		r.Words = fmt.Sprintf("log of %s: snapshot at %s, applied up to %s, committed up to %s, stored up to %s",
+		r.Words = fmt.Sprintf("log positions of %s: snapshot at %s, applied up to %s, committed up to %s, stored up to %s",
 			r.Name, count(uint64(last.Snapshot)), count(uint64(last.Applied)), count(uint64(last.Commit)), count(uint64(last.Last)))
-		r.Applied = count(uint64(last.Applied))
-		if behind := to - uint64(last.Applied); to > uint64(last.Applied) && r.Bad {
-			r.Behind = count(behind)
+		r.Number = count(last.Number)
+		if behind := health.CommandsBehind(&last.ReplicaStatus, lastSeen); behind > 0 && r.Bad {
+			r.Behind = english.Plural(int(behind), "command", "")
 		}
-		if r.Silent {
+		switch {
+		case out.Old != "":
+		case r.Silent:
 			r.Detail = "for " + roughly(v.now.Sub(last.at))
-		} else {
+		default:
 			r.Detail = detail(now)
 		}
 		out.Replicas = append(out.Replicas, r)
 	}
 }
 
-// detail says more about a replica that answers: mostly the state of its machine.
+// detail says more about a replica that answers: mostly the state of its machine. There is room for few words.
 func detail(r *service.ReplicaStatus) string {
 	m := &r.Machine
-	words := "state machine " + m.State
+	var words []string
+	if r.Suffrage == "none" {
+		words = append(words, "not a member")
+	}
 	if m.Halted != nil && m.State == "halted" {
-		words = "halted at " + m.Halted.What()
+		words = append(words, "halted at "+m.Halted.What())
+	} else if m.State != "running" {
+		words = append(words, "state machine "+m.State)
 	}
 	if m.SnapshotFailure != nil {
-		words += ", snapshots fail"
+		words = append(words, "snapshots fail")
 	}
 	if m.Restarts > 0 {
-		words += ", " + english.Plural(m.Restarts, "restart", "")
+		words = append(words, english.Plural(m.Restarts, "restart", ""))
 	}
-	if r.Suffrage == "none" {
-		words = "not a member, " + words
-	}
-	return words
+	return cmp.Or(strings.Join(words, ", "), "state machine running")
 }
 
 // speed fills in a group's current throughput and latency, and the charts of the last
@@ -167,7 +182,7 @@ func (out *groupView) speed(v *view, g *groupState, a *axis) {
 	out.RateTop, out.RateHalf = count(uint64(a.rate)), count(uint64(a.rate/2))
 	out.RateLine, out.RateArea = a.rateLine(rs)
 	out.Rate = "–"
-	if n := len(g.numbers); n > 1 && v.now.Sub(g.numbers[n-1].at) < currentSpan {
+	if n := len(g.numbers); n > 1 && out.Old == "" && v.now.Sub(g.numbers[n-1].at) < currentSpan {
 		i := n - 2
 		for i > 0 && v.now.Sub(g.numbers[i].at) < currentSpan {
 			i--
@@ -177,7 +192,7 @@ func (out *groupView) speed(v *view, g *groupState, a *axis) {
 		}
 	}
 	out.P50, out.P99 = "–", "–"
-	if n := len(g.latencies); n > 0 && v.now.Sub(g.latencies[n-1].at) < 2*currentSpan {
+	if n := len(g.latencies); n > 0 && out.Old == "" && v.now.Sub(g.latencies[n-1].at) < 2*currentSpan {
 		out.P50, out.P99 = short(g.latencies[n-1].p50), short(g.latencies[n-1].p99)
 	}
 	out.P50Line = a.latencyLine(g.latencies, func(d latencyAt) time.Duration { return d.p50 })
@@ -188,12 +203,12 @@ func (out *groupView) speed(v *view, g *groupState, a *axis) {
 	}
 	for _, c := range g.changes {
 		began := c.At.Add(-c.Gap)
-		if c.Before == "" || !c.At.After(a.from) {
+		if c.Before == "" || c.isSeamless() || !c.At.After(a.from) {
 			continue
 		}
 		x, text := int(a.x(began)), fmt.Sprintf("%s took over from %s", v.name(c.Leader), v.name(c.Before))
 		if c.Before == c.Leader {
-			text = v.cause(&c.Leadership)
+			text = v.cause(&c)
 		}
 		out.Breaks = append(out.Breaks, breakView{x, max(2, int(a.x(c.At))-x), text})
 	}

@@ -3,6 +3,8 @@ package page
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
+	"mime"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -14,6 +16,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 const (
@@ -27,6 +30,7 @@ const (
 // keysView has a page of a group's keys, or one value, or an error.
 type keysView struct {
 	Group, Prefix, After, Next string
+	Token                      string // set if keys can be put and deleted
 	Items                      []itemView
 	Large                      bool // the items lack their values
 	Value                      *itemView
@@ -42,7 +46,7 @@ type itemView struct{ Key, Shown, Value, Size, Revision, Expires string }
 // page shows an error of read, and has the HTTP status that statusOf returns for it.
 func (p *Page) Keys(w http.ResponseWriter, r *http.Request, group string, read func(query []byte) ([]byte, error), statusOf func(error) int) error {
 	q := r.URL.Query()
-	v := &keysView{Group: group, Prefix: q.Get("prefix"), After: q.Get("after")}
+	v := &keysView{Group: group, Prefix: q.Get("prefix"), After: q.Get("after"), Token: p.cfg.CommandToken}
 	status := http.StatusOK
 	var err error
 	if q.Has("key") {
@@ -68,7 +72,27 @@ func (p *Page) Keys(w http.ResponseWriter, r *http.Request, group string, read f
 	if err != nil {
 		return err
 	}
-	return p.write(w, status, document{Title: p.title("Keys", group), Group: group, Root: "../../", Parts: []part{{"keys", html}}})
+	return p.write(w, status, document{
+		Title: p.title("Keys", group), Group: group, Root: "../../", Parts: []part{{"keys", html}},
+		Script: v.Token != "", Confined: p.cfg.ShowsCluster != nil && !p.cfg.ShowsCluster(r, group),
+	})
+}
+
+// KeyCommand returns the command that a form on the page of keys has posted to that page, and a relative link to
+// where its effect shows. The caller must check the form's field "token".
+func KeyCommand(r *http.Request) (command []byte, next string, err error) {
+	q, key := r.URL.Query(), r.PostFormValue("key")
+	to := url.Values{"prefix": {q.Get("prefix")}}
+	switch r.PostFormValue("do") {
+	case "put":
+		command = kv.Put(key, []byte(r.PostFormValue("value")), 0)
+		to.Set("key", key)
+	case "delete": // the key is in the URL, because a field would change its line ends and invalid bytes
+		command = kv.Delete(q.Get("key"))
+	default:
+		return nil, "", errors.New("expected put or delete")
+	}
+	return command, "kv?" + to.Encode(), kv.CheckCommand(command)
 }
 
 func getItem(read func([]byte) ([]byte, error), key string) (kv.Item, bool, error) {
@@ -114,10 +138,11 @@ func viewOf(it kv.Item, key, value string) itemView {
 
 // download sends a value so that no browser interprets it.
 func download(w http.ResponseWriter, it kv.Item) error {
+	name := strings.NewReplacer("/", "_", `\`, "_").Replace(display.Cell(cut(it.Key, previewBytes)))
 	h := w.Header()
 	Guard(h)
 	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-Disposition", `attachment; filename="`+url.QueryEscape(cut(it.Key, previewBytes))+`.bin"`)
+	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name + ".bin"}))
 	h.Set("Cache-Control", "no-store")
 	_, err := w.Write(it.Value)
 	return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
@@ -58,7 +59,7 @@ func TestEveryKeyCanBeReached(t *testing.T) {
 	pages := 0
 	for next := []string{""}; len(next) > 0; next = links(next[0], `href="([^"]*)">Next`) {
 		pages++
-		for _, key := range links(next[0], `href="(\?key=[^"]*)"`) {
+		for _, key := range links(next[0], `href="(\?prefix=&amp;key=[^"]*)"`) {
 			file := links(key, `href="([^"]*)">Download`)[0]
 			name := httptest.NewRequest(http.MethodGet, "/"+file, nil).URL.Query().Get("key")
 			if w := get(file); w.Body.String() != items[name] || w.Header().Get("Content-Type") != "application/octet-stream" {
@@ -81,6 +82,15 @@ func TestInvisibleCharactersAreQuoted(t *testing.T) {
 	} {
 		if got := quoted(key, 8); got != want {
 			t.Errorf("%q is shown as %s, expected %s", key, got, want)
+		}
+	}
+}
+
+func TestKeyValueCommandsAreReadable(t *testing.T) {
+	m, large := &machineView{Keys: true}, kv.Put("a", make([]byte, 1000), 0)
+	for want, command := range map[string][]byte{"delete a": kv.Delete("a"), "put a … (1,006 bytes)": large} {
+		if got := m.commandText(service.ExcerptOf(command), nil); got != want {
+			t.Errorf("%q, expected %q", got, want)
 		}
 	}
 }

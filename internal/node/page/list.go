@@ -76,5 +76,8 @@ func (v *view) row(g *service.GroupSummary, rates map[string]uint64) rowView {
 	if p := g.Health.Problems; len(p) > 0 {
 		r.State, r.Tone = p[0].Text, toneOf(p[0].Severity)
 	}
+	if v.Old != "" {
+		r.Voters, r.Rate, r.State, r.Tone = "–", "–", unknown, ""
+	}
 	return r
 }

@@ -18,8 +18,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
-// This file shows the application on a group's page. Whatever a machine or a client has written passes
-// through package display, so that it cannot hide or reorder other text.
+// This file shows the application on a group's page.
 
 // machineParts are the templates in machine.html.
 var machineParts = []string{"machine", "ask", "recent", "tree", "output", "callers"}
@@ -139,7 +138,7 @@ func (m *machineView) fill(a *service.Activity, now time.Time, saves bool) {
 	if h := status.Halted; h != nil && a.Halt != nil {
 		m.Halt = &haltView{
 			What: h.What(), Number: h.Number, Cause: display.Text(a.Halt.Exception), Stack: display.Text(a.Halt.Stack), File: h.File,
-			Command: excerptText(a.Halt.Command, display.Text), Saves: saves, ByNewBuild: h.ByNewBuild, NodeFault: h.NodeFault,
+			Command: m.commandText(a.Halt.Command, display.Text), Saves: saves, ByNewBuild: h.ByNewBuild, NodeFault: h.NodeFault,
 		}
 	}
 	if m.Token != "" {
@@ -156,7 +155,7 @@ func (m *machineView) fill(a *service.Activity, now time.Time, saves bool) {
 		if !c.Time.IsZero() {
 			since = "for " + roughly(now.Sub(c.Time))
 		}
-		m.Calls = append(m.Calls, callView{fmt.Sprintf("command %d of %s, waiting %s", c.Number, callerText(c.Caller, c.CallerName), since), excerptText(c.Command, display.Cell)})
+		m.Calls = append(m.Calls, callView{fmt.Sprintf("command %d of %s, waiting %s", c.Number, callerText(c.Caller, c.CallerName), since), m.commandText(c.Command, display.Cell)})
 	}
 	for _, c := range slices.Backward(a.Callers) {
 		what := "no timeout"
@@ -185,7 +184,7 @@ func (m *machineView) addSteps(a *service.Activity) {
 	for _, c := range a.Commands {
 		m.Recent = append(m.Recent, stepView{
 			Number: c.Number, Time: c.Time.Local().Format(time.TimeOnly), Caller: callerText(c.Caller, c.CallerName),
-			Command: m.commandText(c.Command), Outcome: c.Outcome, Answer: excerptText(c.Answer, display.Cell),
+			Command: m.commandText(c.Command, display.Cell), Outcome: c.Outcome, Answer: m.answerText(&c),
 		})
 	}
 	for _, e := range a.Events {
@@ -201,14 +200,25 @@ func (m *machineView) addSteps(a *service.Activity) {
 	slices.Reverse(m.Recent)
 }
 
-// commandText names the keys of a command of the key-value machine, and shows any other as it is.
-func (m *machineView) commandText(e service.Excerpt) string {
-	if m.Keys {
-		if uses, err := kv.Uses(e.Data); err == nil && len(uses) == 1 && uses[0].Write {
-			return "write " + quoted(uses[0].Key, previewBytes)
-		}
+// commandText shows a command of the key-value machine as one types it, and any other as it is.
+func (m *machineView) commandText(e service.Excerpt, escape func(string) string) string {
+	switch {
+	case !m.Keys || len(e.Data) == 0:
+		return excerptText(e, escape)
+	case len(e.Data) < e.Size:
+		return kv.FormatCommand(e.Data) + " (" + english.Plural(e.Size, "byte", "") + ")"
 	}
-	return excerptText(e, display.Cell)
+	return kv.FormatCommand(e.Data)
+}
+
+func (m *machineView) answerText(c *service.SeenCommand) string {
+	switch {
+	case !m.Keys || c.Outcome != service.OutcomeAnswered:
+		return excerptText(c.Answer, display.Cell)
+	case len(c.Answer.Data) < c.Answer.Size:
+		return english.Plural(c.Answer.Size, "byte", "")
+	}
+	return strings.ReplaceAll(kv.FormatResult(c.Answer.Data), "\n  ", "; ")
 }
 
 func callerText(id uint64, name string) string {

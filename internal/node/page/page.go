@@ -8,7 +8,8 @@
 // It defines no HTTP routes: package server defines them.
 //
 // Read watch.go for the polling, view.go for the data given to the templates, and
-// page.html for the page itself. machine.go, tree.go and machine.html show a group's machine.
+// page.html for the page itself. changes.go merges what the replicas say of leader changes.
+// machine.go, tree.go and machine.html show a group's machine.
 package page
 
 import (
@@ -19,6 +20,7 @@ import (
 	"html/template"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -59,12 +61,17 @@ type Config struct {
 	Missing func() []string
 	// Panel, if set, returns HTML that is shown above the groups, for example buttons.
 	Panel func(Scene) (template.HTML, error)
+	// Alert, if set, returns a text for the top of each live page, or "".
+	Alert func() string
+	// ShowsCluster reports whether a viewer of a group's keys may open the other pages. With nil, everybody may.
+	ShowsCluster func(r *http.Request, group string) bool
 	// ShowsOutput reports whether a viewer may see what a group's plugin prints. With nil, nobody may.
 	ShowsOutput func(r *http.Request, group string) bool
 	// ShowsHistory reports whether a viewer may see a group's recent commands and events. With nil, everybody may.
 	ShowsHistory func(r *http.Request, group string) bool
 	// CommandToken, if set, lets the form send commands, and not only queries. The form posts to the routes
-	// of the API, with the token in the header TokenHeader.
+	// of the API, with the token in the header TokenHeader. It also gives the page of keys forms that put and
+	// delete: see KeyCommand.
 	CommandToken string
 	// MachineFirst is for the machine's author, whose saves reach the groups: a group's page begins with its machine.
 	MachineFirst bool
@@ -179,7 +186,7 @@ func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
 		status = http.StatusNotFound
 	}
 	// A reload would wipe out what somebody types into the list's filter.
-	return p.write(w, status, document{Title: v.Title, Clock: v.Clock, Group: v.Group, Reload: v.List == nil, Parts: parts})
+	return p.write(w, status, document{Title: v.Title, Clock: v.Clock, Old: v.Old, Group: v.Group, Reload: v.List == nil, Parts: parts})
 }
 
 // explain does not poll, so it works whatever state the cluster is in.
@@ -192,6 +199,19 @@ func (p *Page) explain(w http.ResponseWriter, name string) error {
 		return p.write(w, http.StatusNotFound, document{Title: p.title(), Parts: []part{{"manual", "<h1>No such runbook</h1>"}}})
 	}
 	return p.write(w, http.StatusOK, document{Title: p.title(name), Parts: []part{{"manual", article}}})
+}
+
+// Refuse writes a page that says why a request for a page has failed. It reveals nothing about the node.
+func Refuse(w http.ResponseWriter, r *http.Request, status int, why string) error {
+	html, err := execute("refusal", struct {
+		Status, Why string
+		Denied      bool
+	}{http.StatusText(status), why, status == http.StatusForbidden && r.Header.Get("Authorization") != ""})
+	if err != nil {
+		return err
+	}
+	root := strings.Repeat("../", max(0, strings.Count(r.URL.EscapedPath(), "/")-1))
+	return document{Title: "Diarchy", Root: root, Confined: true, Parts: []part{{"manual", html}}}.write(w, status)
 }
 
 // Refresh polls and redraws at once. Call it after a change that viewers should see.

@@ -2,7 +2,50 @@
 // without this script. The HTML comes from the server, which has escaped all names.
 "use strict";
 (() => {
+  // textOf shows an answer as text, with escapes for what could hide or reorder other text, or else in hexadecimal.
+  const textOf = (bytes) => {
+    const shown = bytes.subarray(0, 1 << 16);
+    const more = shown.length < bytes.length ? `… (${bytes.length} bytes)` : "";
+    const hex = (n, digits) => n.toString(16).padStart(digits, "0");
+    try {
+      const text = new TextDecoder("utf-8", { fatal: true }).decode(shown, { stream: !!more });
+      return text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (c) => "\\u" + hex(c.charCodeAt(0), 4)) + more;
+    } catch {
+      return "0x" + Array.from(shown, (b) => hex(b, 2)).join("") + more;
+    }
+  };
+
+  // A double click or a key that is held down is one action. By its second half, the button may mean something else.
+  document.addEventListener("click", (e) => e.detail > 1 && e.target.closest("form button") && e.preventDefault());
+  document.addEventListener("keydown", (e) => e.repeat && e.key === "Enter" && e.target.matches("form button, form input") && e.preventDefault());
+
+  // Submit the buttons' forms in the background, so that a refusal shows on the page. Without this script they load a new page.
+  const acting = new Set(); // the actions that wait for an answer
+  document.addEventListener("submit", async (e) => {
+    const [form, refused] = [e.target, document.getElementById("refused")];
+    if (!form.matches("form.act")) return;
+    e.preventDefault();
+    const body = new URLSearchParams(new FormData(form, e.submitter));
+    const action = String(body);
+    if (acting.has(action)) return;
+    acting.add(action);
+    const isLive = !!document.getElementById("live");
+    e.submitter?.setAttribute("aria-busy", "true");
+    try {
+      const answer = await fetch(form.action, { method: "POST", body, redirect: isLive ? "manual" : "follow" });
+      if (answer.redirected) location.assign(answer.url);
+      const isDone = answer.redirected || answer.type === "opaqueredirect";
+      refused.textContent = refused.title = isDone ? "" : textOf(new Uint8Array(await answer.arrayBuffer()));
+    } catch (error) {
+      refused.textContent = `no answer, so it may have happened or not: ${error.message}`;
+    } finally {
+      e.submitter?.removeAttribute("aria-busy");
+      acting.delete(action);
+    }
+  });
+
   const said = document.getElementById("said");
+  if (!said) return; // the page is not live
   const clock = document.getElementById("clock");
   let last = Date.now();
 
@@ -66,11 +109,24 @@
     fold();
   });
 
-  // The form begins with the first example. The button for the example's kind is the one that Ctrl-Enter presses.
+  // kindOf is service.KindOf.
+  const kindOf = (text) => {
+    const [first, second] = text.match(/[\p{L}_-]+/gu) ?? [];
+    return (/^(op|type|kind)$/i.test(first) && second) || first;
+  };
+  // markButton highlights the button that Ctrl-Enter presses. A text goes as a command only if the examples of
+  // its kind are commands: by mistake, a query does no harm.
+  const markButton = (form) => {
+    const text = form.querySelector("textarea").value;
+    const like = [...document.querySelectorAll(".examples button")].filter((x) => (/^0x/i.test(text) ? x.value === text : kindOf(x.value) === kindOf(text)));
+    const main = like.length && like.every((x) => x.matches(".propose")) ? "propose" : "query";
+    for (const button of form.querySelectorAll("button")) button.classList.toggle("main", button.value === main);
+  };
+  // The form begins with the first example.
   const choose = (example) => {
     const form = document.getElementById("send");
     form.querySelector("textarea").value = form.dataset.filled = example.value;
-    for (const button of form.querySelectorAll("button")) button.classList.toggle("main", example.matches("." + button.value));
+    markButton(form);
   };
   const prepareForm = () => {
     const [form, first] = [document.getElementById("send"), document.querySelector(".examples button")];
@@ -80,21 +136,12 @@
   prepareForm();
   document.addEventListener("click", (e) => e.target.matches(".examples button") && choose(e.target));
   document.addEventListener("keydown", (e) => {
-    if (e.key === "Enter" && (e.ctrlKey || e.metaKey) && e.target.form?.id === "send") (e.target.form.querySelector(".main") ?? e.target.form.query).click();
+    if (e.key !== "Enter" || !(e.ctrlKey || e.metaKey) || e.target.form?.id !== "send") return;
+    e.preventDefault(); // or a button with the focus would be pressed too
+    markButton(e.target.form);
+    if (!e.repeat) e.target.form.querySelector(".main").click();
   });
-
-  // textOf shows an answer as text, with escapes for what could hide or reorder other text, or else in hexadecimal.
-  const textOf = (bytes) => {
-    const shown = bytes.subarray(0, 1 << 16);
-    const more = shown.length < bytes.length ? `… (${bytes.length} bytes)` : "";
-    const hex = (n, digits) => n.toString(16).padStart(digits, "0");
-    try {
-      const text = new TextDecoder("utf-8", { fatal: true }).decode(shown, { stream: !!more });
-      return text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (c) => "\\u" + hex(c.charCodeAt(0), 4)) + more;
-    } catch {
-      return "0x" + Array.from(shown, (b) => hex(b, 2)).join("") + more;
-    }
-  };
+  document.addEventListener("input", (e) => e.target.form?.id === "send" && markButton(e.target.form));
 
   let sent = 0; // only the newest request shows its answer
   // Each call that waits takes one of the browser's six connections. The oldest is given up, so that the command
@@ -163,9 +210,9 @@
       [asked, filtered] = [filtered, false];
       show();
       last = Date.now();
-      clock.textContent = now.clock;
+      clock.textContent = now.old || now.clock;
       document.title = now.title;
-      tell("live,", false);
+      tell(now.old ? "old data, from" : "live,", !!now.old);
     });
     events.addEventListener("error", () => {
       // The browser reconnects by itself, unless the server refused the stream.
@@ -204,24 +251,12 @@
     }, 150);
   });
 
+  // The next update puts the headline back.
   setInterval(() => {
-    if (Date.now() - last > 4000) tell("no update since", true);
+    if (Date.now() - last <= 4000 || said.textContent === "no update since") return;
+    tell("no update since", true);
+    Object.assign(document.querySelector(".headline h1"), { textContent: "No connection", className: "bad" });
+    document.querySelector(".headline p").textContent = `The data below is from ${clock.textContent}.`;
+    if (!document.hidden) document.title = "No connection · Diarchy";
   }, 1000);
-
-  // Submit the buttons' forms in the background. Without this script they load a new
-  // page.
-  document.addEventListener("submit", async (e) => {
-    if (!e.target.matches("form.act")) return;
-    e.preventDefault();
-    const button = e.submitter;
-    const body = new URLSearchParams(new FormData(e.target, button));
-    if (button) button.setAttribute("aria-busy", "true");
-    try {
-      const answer = await fetch(e.target.action, { method: "POST", body, redirect: "manual" });
-      const done = answer.ok || answer.type === "opaqueredirect";
-      document.getElementById("refused").textContent = done ? "" : await answer.text();
-    } catch {
-      tell("no update since", true);
-    }
-  });
 })();

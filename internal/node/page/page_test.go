@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"html/template"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"strings"
 	"sync"
@@ -47,7 +49,7 @@ func (p *planted) GroupStatus(_ context.Context, name string) (service.GroupStat
 	defer p.mu.Unlock()
 	for _, g := range p.groups {
 		if g.Name == name {
-			return g, nil
+			return g, p.err
 		}
 	}
 	return service.GroupStatus{}, engine.ErrNoSuchGroup
@@ -56,7 +58,7 @@ func (p *planted) GroupStatus(_ context.Context, name string) (service.GroupStat
 func (p *planted) Nodes(context.Context) ([]service.NodeInfo, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.nodes, nil
+	return p.nodes, p.err
 }
 
 func (p *planted) ClusterHealth(ctx context.Context) (h service.ClusterHealth, _ error) {
@@ -103,7 +105,7 @@ func cluster(name, engineName string) *planted {
 		g.Membership.Members = append(g.Membership.Members, engine.Member{ID: id})
 		r := service.ReplicaStatus{
 			Node: id, Name: "n-" + string(id), Reachable: true, Role: "follower", Suffrage: "voter",
-			First: 1, Snapshot: 1000, Applied: 3000, Commit: 3500, Last: 4000, Machine: service.MachineStatus{State: "running"},
+			Number: 700, First: 1, Snapshot: 1000, Applied: 3000, Commit: 3500, Last: 4000, Machine: service.MachineStatus{State: "running"},
 		}
 		if id == "a" {
 			r.Role = "leader"
@@ -143,7 +145,7 @@ func TestPageContent(t *testing.T) {
 	}{
 		"all well": {
 			func(*planted) {},
-			[]string{"All is well", "Led by n-a , term 4", "applied 3,000", "running", "all others", "n-a, n-b and n-c"}, []string{"1 problem"},
+			[]string{"All is well", "Led by n-a , term 4", "at command 700", "running", "all others", "n-a, n-b and n-c"}, []string{"1 problem"},
 		},
 		"a healthy replica": {
 			func(p *planted) { p.groups[0].Replicas[1].Condition = service.Fit },
@@ -187,6 +189,26 @@ func TestPageContent(t *testing.T) {
 			},
 			[]string{"n-b → n-a n-b handed over: its machine is slow 180 ms", "20 s ago"}, nil,
 		},
+		"a replica that is behind": {
+			func(p *planted) {
+				r := &p.groups[0].Replicas[1]
+				r.Condition, r.Applied, r.Number = service.Behind, 1000, 650
+			},
+			[]string{"50 commands behind"}, nil,
+		},
+		"a replica from before a restore": {
+			func(p *planted) {
+				p.groups[0].Replicas[0].Applied, p.groups[0].Replicas[0].Number = 3010, 1e15
+				p.groups[0].Replicas[1].Condition = service.Behind
+			},
+			nil, []string{"commands behind"},
+		},
+		"a change of members by an era": {
+			func(p *planted) {
+				p.groups[0].Switch = &service.Switch{To: service.Era{Number: 1, ID: 1}, Settings: p.groups[0].EngineSettings(), Joins: "d", Members: p.groups[0].Membership.Members}
+			},
+			[]string{"the group changes its members: 0 of 3 members have started the new era"}, []string{"→", "switch", "new engine"},
+		},
 		"no groups": {
 			func(p *planted) { p.groups, p.err = nil, errors.New("the catalogue is not there") },
 			[]string{"health of the cluster not available: the catalogue is not there", "There are no groups yet"}, nil,
@@ -222,6 +244,85 @@ func TestProblemCannotTurnItsAdviceAround(t *testing.T) {
 	if html := whole(t, Config{Source: src}, "/"); !strings.Contains(html, `it threw \u202e\u001b; mend it`) {
 		t.Error(html)
 	}
+}
+
+func TestNoTextChangesTheDirectionOfWriting(t *testing.T) {
+	const evil = "a\u202eb"
+	src := cluster("orders", "vsr")
+	g := &src.groups[0]
+	g.Machine, g.CalledOff, g.Health.Problems = evil, evil, []service.Problem{{Text: evil, Command: evil}}
+	g.Replicas[0].Name, g.Replicas[0].Consumers = evil, []service.ConsumerStatus{{Name: evil, Process: evil}}
+	c := Config{Source: src, Alert: func() string { return evil }, Panel: func(Scene) (template.HTML, error) { return evil, nil }}
+	html := whole(t, c, "/") + whole(t, c, "/?group=orders") + browse(t, map[string]string{evil: evil})("?key="+url.QueryEscape(evil)).Body.String()
+	if i := strings.Index(html, evil); i >= 0 {
+		t.Errorf("it is not escaped after %s", html[i-80:i])
+	}
+}
+
+func TestPauseIsTheGroupsAndNotAReplicas(t *testing.T) {
+	const cut, real = 51 * time.Second, 200 * time.Millisecond
+	type gaps = map[engine.NodeID]time.Duration
+	for name, c := range map[string]struct {
+		before engine.NodeID // the new leader is a
+		why    string
+		gaps   gaps
+		want   time.Duration
+	}{
+		"a follower was cut off":          {"b", "", gaps{"a": real, "c": cut}, real},
+		"the new leader was cut off":      {"b", "", gaps{"a": cut, "c": real}, real},
+		"the old leader was paused":       {"b", "", gaps{"a": real, "b": time.Millisecond}, real},
+		"a handover":                      {"b", "asked", gaps{"a": 0, "b": real, "c": cut}, real},
+		"a handover by a node that stops": {"b", "asked", gaps{"a": 0, "c": cut}, 0},
+		"a switch":                        {"a", "switch", gaps{"a": real, "c": cut}, real},
+		"a new term without an election":  {"a", "", gaps{"a": 0, "c": cut}, 0},
+	} {
+		var replicas []service.ReplicaStatus
+		for node, gap := range c.gaps {
+			l := service.Leadership{Term: 2, Leader: "a", Before: c.before, Gap: gap, Handed: c.why != "" && node != "c"}
+			if node == c.before {
+				l.Why = c.why
+			}
+			replicas = append(replicas, service.ReplicaStatus{Node: node, Leaderships: []service.Leadership{l}})
+		}
+		if got := mergeChanges(mergeChanges(nil, replicas[:1]), replicas[1:]); len(got) != 1 || got[0].Gap != c.want {
+			t.Errorf("%s: %+v, expected %s", name, got, c.want)
+		}
+	}
+}
+
+func TestOldDataIsMarked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		src := cluster("orders", "raft")
+		src.groups[0].Health = service.GroupHealth{Serves: true, Voters: 3, Working: 3, Problems: []service.Problem{{Text: "the moon is full"}}}
+		p := New(Config{Source: src})
+		defer p.Close()
+		pages := func() string {
+			w := httptest.NewRecorder()
+			for _, target := range []string{"/", "/?group=orders"} {
+				if err := p.Whole(w, httptest.NewRequest(http.MethodGet, target, nil)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return text(w.Body.String())
+		}
+		at := time.Now().Format(time.TimeOnly)
+		pages()
+		for _, err := range []error{errors.New("no node answers"), nil} {
+			src.mu.Lock()
+			src.err = err
+			src.mu.Unlock()
+			time.Sleep(2 * pollEvery)
+			got := pages()
+			for words, isOld := range map[string]bool{
+				"Led by": false, "voters healthy": false, "alive all others": false,
+				"old data, from " + at: true, "unknown was alive": true, "as of " + at + ": the moon": true,
+			} {
+				if strings.Contains(got, words) != (isOld == (err != nil)) {
+					t.Errorf("with the error %v, %q is wrongly there or missing: %s", err, words, got)
+				}
+			}
+		}
+	})
 }
 
 // Names are escaped everywhere: in text, in attributes and in live updates.

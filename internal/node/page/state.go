@@ -1,7 +1,6 @@
 package page
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -28,6 +27,8 @@ type clusterState struct {
 	rates    map[string]uint64 // commands per second between the last two polls, by group
 	missing  []string          // see Config.Missing
 	nodes    []service.NodeInfo
+	nodesAt  time.Time
+	nodesErr error
 	// groups has the groups that somebody has lately seen with charts.
 	groups map[string]*groupState
 }
@@ -190,8 +191,8 @@ func (k *clusterState) updateNumbers(numbers map[string]uint64) {
 func (k *clusterState) updateNodes(nodes []service.NodeInfo, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err == nil {
-		k.nodes = nodes
+	if k.nodesErr = err; err == nil {
+		k.nodes, k.nodesAt = nodes, time.Now()
 	}
 }
 
@@ -278,49 +279,4 @@ func quantile(counts []uint64, q float64) (time.Duration, bool) {
 		return low + time.Duration(float64(high-low)*(rank-below)/float64(n)), true
 	}
 	return replica.LatencyBound(len(counts)), true
-}
-
-// change is one leader change, merged from the reports of several replicas.
-type change struct {
-	service.Leadership
-	byLeader bool // the new leader's own report is included
-}
-
-const changesMax = 12
-
-// mergeChanges merges the leader changes that the replicas report into the list of known
-// changes. The list has one change for each term. Known changes stay in the list even if no
-// replica reports them any more, because a node loses its reports when it restarts.
-func mergeChanges(known []change, replicas []service.ReplicaStatus) []change {
-	byTerm := map[engine.Term]change{}
-	for _, c := range known {
-		byTerm[c.Term] = c
-	}
-	for i := range replicas {
-		for _, l := range replicas[i].Leaderships {
-			c, seen := byTerm[l.Term]
-			own := replicas[i].Node == l.Leader
-			if !seen || own && !c.byLeader {
-				l.Handed, l.Why = l.Handed || c.Handed, cmp.Or(l.Why, c.Why)
-				l.Before = cmp.Or(l.Before, c.Before)
-				if l.Gap == 0 {
-					l.Gap = c.Gap
-				}
-				byTerm[l.Term] = change{l, own}
-				continue
-			}
-			c.Handed, c.Why = c.Handed || l.Handed, cmp.Or(c.Why, l.Why)
-			c.Before = cmp.Or(c.Before, l.Before)
-			if c.Gap == 0 {
-				c.Gap = l.Gap
-			}
-			byTerm[l.Term] = c
-		}
-	}
-	out := make([]change, 0, len(byTerm))
-	for _, c := range byTerm {
-		out = append(out, c)
-	}
-	slices.SortFunc(out, func(a, b change) int { return int(a.Term) - int(b.Term) })
-	return out[max(0, len(out)-changesMax):]
 }

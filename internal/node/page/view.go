@@ -13,7 +13,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 // query is what a viewer wants to see: the page of a group, or else the front page.
@@ -56,6 +55,9 @@ func (q query) charted(groups []service.GroupSummary) (out []*service.GroupSumma
 // view is the data for the templates. The templates only insert it and decide nothing.
 type view struct {
 	Title, Clock string
+	// Old is the time of the cluster's data if that could not be updated since, or else "".
+	Old          string
+	Alert        string
 	Group        string // on the page of a group
 	Absent       bool   // there is no such group
 	Facts        string
@@ -82,7 +84,8 @@ type view struct {
 func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	v := &view{now: now, Clock: now.Format("15:04:05"), Group: q.group, Runbooks: p.cfg.Explain != nil}
+	v := &view{now: now, Clock: now.Format(time.TimeOnly), Group: q.group, Runbooks: p.cfg.Explain != nil}
+	v.Old = v.oldSince(k.healthAt, k.err)
 	charted, listed := q.charted(k.health.Groups)
 	var groups []*groupState
 	for _, s := range charted {
@@ -94,13 +97,13 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 		v.Groups = append(v.Groups, p.groupView(v, charted[i], g, a))
 	}
 	v.changes(groups)
-	problems := v.staleData(k, groups)
+	problems, ofCluster := v.staleData(k, groups), asOf(v.Old, k.health.Problems)
 	switch {
 	case q.group == "":
 		v.front(k, q, listed)
-		problems = append(problems, k.health.Problems...)
+		problems = append(problems, ofCluster...)
 		for _, text := range k.missing {
-			problems = append(problems, service.Problem{Severity: service.Warning, Text: "this node is not ready: " + text})
+			problems = append(problems, asOf(v.Old, []service.Problem{{Severity: service.Warning, Text: "this node is not ready: " + text}})...)
 		}
 	case len(groups) > 0:
 		h := groups[0].status.Health
@@ -109,9 +112,13 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 		}
 		v.Facts, v.Members = groupFacts(&h), v.memberView(groups[0])
 		v.Consumers = consumerViews(groups[0].status.Consumers())
-		problems = slices.Concat(problems, groups[0].status.Health.Problems, problemsOfNodes(&groups[0].status, k.health.Problems))
+		problems = slices.Concat(problems, asOf(v.Groups[0].Old, h.Problems), problemsOfNodes(&groups[0].status, ofCluster))
+		v.Old = v.Groups[0].Old
 	default:
 		v.Absent = k.err == nil
+	}
+	if v.Old != "" {
+		v.Facts = "The data below is from " + v.Old + "."
 	}
 	v.problems(problems)
 	if v.Title = p.title(q.group); v.Count > 0 {
@@ -141,7 +148,7 @@ func (v *view) front(k *clusterState, q query, listed bool) {
 	if listed {
 		v.List = v.list(k, q)
 	}
-	v.nodeViews(k.nodes, k.health.Nodes)
+	v.nodeViews(k.nodes, k.health.Nodes, v.oldSince(k.nodesAt, k.nodesErr))
 }
 
 func groupFacts(h *service.GroupHealth) string {
@@ -180,7 +187,7 @@ func (v *view) learnNames(k *clusterState, groups []*groupState) {
 			continue
 		}
 		label := Label{g.Name, v.colour[g.Engine]}
-		if v.scene.Groups = append(v.scene.Groups, SceneGroup{label, g.Engine}); g.Leader != "" {
+		if v.scene.Groups = append(v.scene.Groups, SceneGroup{label, g.Engine}); g.Leader != "" && v.Old == "" {
 			v.scene.Leads[g.Leader] = append(v.scene.Leads[g.Leader], label)
 		}
 	}
@@ -197,13 +204,39 @@ func (v *view) nameAll(ids []engine.NodeID) string {
 	return list(out)
 }
 
+// oldAfter is the age at which data is old, even if no poll has failed.
+const oldAfter = 3 * pollTimeout
+
+// oldSince gets when data was received, and the error of the last poll. It returns that time if the data is old, or else "".
+func (v *view) oldSince(at time.Time, err error) string {
+	if at.IsZero() || err == nil && v.now.Sub(at) <= oldAfter {
+		return ""
+	}
+	return at.Format(time.TimeOnly)
+}
+
+// unknown takes the place of a state that is old.
+const unknown = "unknown"
+
+// asOf marks problems with a result of oldSince.
+func asOf(old string, problems []service.Problem) []service.Problem {
+	if old == "" {
+		return problems
+	}
+	problems = slices.Clone(problems)
+	for i := range problems {
+		problems[i].Text = "as of " + old + ": " + problems[i].Text
+	}
+	return problems
+}
+
 // staleData says which of the page's data could not be updated.
 func (v *view) staleData(k *clusterState, groups []*groupState) (out []service.Problem) {
 	check := func(what string, at time.Time, err error, groups ...string) {
 		switch {
 		case err != nil:
 			out = append(out, service.Problem{Groups: groups, Text: what + " not available: " + err.Error()})
-		case !at.IsZero() && v.now.Sub(at) > 3*pollTimeout:
+		case v.oldSince(at, nil) != "":
 			out = append(out, service.Problem{Groups: groups, Text: what + " last updated " + ago(v.now.Sub(at))})
 		}
 	}
@@ -255,7 +288,6 @@ func (v *view) problems(all []service.Problem) {
 			v.MoreProblems++
 			continue
 		}
-		p.Text = display.Text(p.Text) // it may quote a machine, and a browser obeys a change of direction too
 		out := problemView{Problem: p, Key: cmp.Or(p.Name, p.Text) + " " + p.Node}
 		out.Groups = p.Groups[:min(len(p.Groups), problemGroupsShown)]
 		if out.More = len(p.Groups) - len(out.Groups); p.Node == "" {
@@ -294,9 +326,9 @@ func (v *view) changes(groups []*groupState) {
 	for _, r := range rows {
 		c := changeView{
 			Group: r.g.Name, Class: r.g.Class, Term: fmt.Sprint(r.c.Term), Ago: ago(v.now.Sub(r.c.At)), At: r.c.At.UTC().Format(time.RFC3339),
-			To: v.name(r.c.Leader), Cause: v.cause(&r.c.Leadership),
+			To: v.name(r.c.Leader), Cause: v.cause(&r.c),
 		}
-		if r.c.Before != "" {
+		if r.c.Before != "" && r.c.Before != r.c.Leader {
 			c.From = v.name(r.c.Before)
 		}
 		if r.c.Gap > 0 {
@@ -306,7 +338,7 @@ func (v *view) changes(groups []*groupState) {
 	}
 }
 
-func (v *view) cause(l *service.Leadership) string {
+func (v *view) cause(l *change) string {
 	switch {
 	case l.Before == "":
 		return "first known leader"
@@ -314,6 +346,8 @@ func (v *view) cause(l *service.Leadership) string {
 		return l.Why
 	case l.Why != "":
 		return v.name(l.Before) + " handed over: " + l.Why
+	case l.isSeamless(), l.Handed && l.Before == l.Leader:
+		return "stayed the leader in a new term"
 	case l.Handed:
 		return v.name(l.Before) + " handed over"
 	case l.Before == l.Leader:
@@ -328,11 +362,16 @@ type nodeView struct {
 	Sees, Misses             string
 }
 
-func (v *view) nodeViews(nodes []service.NodeInfo, health []service.NodeHealth) {
+func (v *view) nodeViews(nodes []service.NodeInfo, health []service.NodeHealth, old string) {
 	for i := range nodes {
 		n := &nodes[i]
 		out := nodeView{Name: n.Name, Status: n.Status, Addr: n.ClientAddr, Self: n.Self}
-		if j := slices.IndexFunc(health, func(h service.NodeHealth) bool { return h.ID == n.ID }); j >= 0 {
+		if old != "" {
+			out.Status, out.Work = unknown, "was "+n.Status+" at "+old
+			v.Nodes = append(v.Nodes, out)
+			continue
+		}
+		if j := slices.IndexFunc(health, func(h service.NodeHealth) bool { return h.ID == n.ID }); j >= 0 && v.Old == "" {
 			h := &health[j]
 			if out.Work = fmt.Sprintf("leads %s of %s", count(uint64(h.Leads)), count(uint64(h.Replicas))); !h.Reachable {
 				out.Work = string(service.Unreachable)
