@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -156,8 +158,10 @@ func (e authorsEdit) try(t *testing.T) {
 	d.await(t, `shop-vsr is halted at command 3: .*"bomb"`)
 	save(e.added + "(\n")
 	d.await(t, "The groups go on with the version that they have")
+	s.shows("#alert", filepath.Base(e.file))
+	s.picture("alert")
 	save(e.added)
-	s.until("the halt is over", `!document.querySelector(".halt")`)
+	s.until("the halt and the syntax error are over", `!document.querySelector(".halt")`)
 	s.shows("#tree", "bomb")
 	s.send("query", query)
 	s.shows("#send output", `"count":7`)
@@ -172,11 +176,52 @@ func (e authorsEdit) try(t *testing.T) {
 	node.shows("#send output", `"count":7`)
 	node.silent()
 
-	s.press("afresh")
-	d.await(t, "started afresh")
-	if got := must(t, "group", "state", "shop-vsr", "--addr", at[2]); strings.Contains(got, "bomb") {
-		t.Errorf("after a fresh start: %s", got)
+	s.checkOneGestureIsOneRequest(query)
+	s.checkFreshStartUnderLoad(at[2])
+	save("")
+	eventually.True(t, "a save reaches both groups under load", func() bool {
+		_, later, _ := strings.Cut(d.output(), "have started afresh")
+		return strings.Count(later, "was upgraded") == 2
+	})
+}
+
+// Ctrl-Enter sends a text as what it is, whichever example the form had before. A double click sends it once.
+func (s *browserPage) checkOneGestureIsOneRequest(query string) {
+	const command = `{"add": {"item": "twice", "count": 1}}`
+	s.value(`(window.sent = [], window.fetch = ((real) => (url, o) => (sent.push(url.split("/").pop()), real(url, o)))(fetch), "")`)
+	for example, text := range map[string]string{"propose": query, "query": command} {
+		s.value(fmt.Sprintf(`(document.querySelector(".examples .%s").click(), document.querySelector("textarea").value = %q)`, example, text))
+		s.do(chromedp.Focus("textarea"))
+		for _, isRepeated := range []bool{false, true} {
+			s.call(chromedp.Call(s.ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Key: "Enter", Modifiers: 2, AutoRepeat: &isRepeated}))
+		}
+		if got := s.value(`sent.splice(0).join()`); got == example || strings.Contains(got, ",") || got == "" {
+			s.t.Errorf("after an example for %s, Ctrl-Enter has sent %s to %q", example, text, got)
+		}
 	}
+	s.doubleClick("propose", func() {})
+	if got := s.value(`sent.join()`); got != "propose" {
+		s.t.Errorf("a double click has sent %q", got)
+	}
+}
+
+func (s *browserPage) checkFreshStartUnderLoad(addr string) {
+	groups := func() string { return must(s.t, "group", "list", "-o", "json", "--addr", addr) }
+	ids := regexp.MustCompile(`"name": "shop-\w+",\s+"id": "[^"]+"`).FindAllString(groups(), -1)
+	s.press("cut-n3")
+	s.shows("#bench-n3", "Reconnect")
+	s.press("afresh")
+	s.shows("#afresh-outcome.bad", "reconnect n3 first")
+	s.press("heal-n3")
+	s.press("load")
+	s.isWrittenTo()
+	s.press("afresh")
+	s.shows("#afresh-outcome", "have started afresh")
+	if now := groups(); len(ids) != 2 || strings.Contains(now, ids[0]) || strings.Contains(now, ids[1]) {
+		s.t.Errorf("the groups were %v, and are %s", ids, now)
+	}
+	s.until("the state is new, and the load goes on", `!tree.textContent.includes("bomb") && load.textContent == "Stop writing"`)
+	s.isWrittenTo()
 }
 
 // send types into the form, and presses one of its buttons.

@@ -69,14 +69,7 @@ func TestLivePageStandsStill_extended(t *testing.T) {
 	defer web.Close()
 	defer p.Close()
 	s := openPage(t, browser(t), web.URL+"/")
-	value := func(expression string) string {
-		t.Helper()
-		out, err := chromedp.Run(s.ctx, chromedp.Evaluate[string](expression))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
+	value := s.value
 	point := func(x, y float64) {
 		t.Helper()
 		if _, err := chromedp.Call(s.ctx, input.DispatchMouseEvent, input.DispatchMouseEventParams{Type: "mouseMoved", X: x, Y: y}); err != nil {

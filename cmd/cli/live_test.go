@@ -34,7 +34,7 @@ type browserPage struct {
 }
 
 // browser starts a real browser.
-func browser(t *testing.T) context.Context {
+func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
 	t.Helper()
 	path := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
@@ -46,7 +46,7 @@ func browser(t *testing.T) context.Context {
 		t.Skip("there is no Chromium here: apt-get install chromium")
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WSURLReadTimeout(eventually.Patience))
-	all, end := chromedp.NewExecAllocator(t.Context(), options...)
+	all, end := chromedp.NewExecAllocator(t.Context(), append(options, more...)...)
 	t.Cleanup(end)
 	return all
 }
@@ -139,7 +139,7 @@ func TestLivePage_extended(t *testing.T) {
 	s := openPage(t, browser(t), base)
 	s.until("all is well", `document.querySelector("h1").textContent == "All is well"`)
 	s.press("load")
-	s.until("both groups are written to", `[...document.querySelectorAll("article")].filter((a) => parseInt(a.querySelector(".figures .now b").textContent) > 0).length == 2`)
+	s.isWrittenTo()
 	for i, e := range engineNames() {
 		if i > 0 {
 			s.until("all is well again", `document.querySelector("h1").textContent == "All is well"`)

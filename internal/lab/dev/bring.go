@@ -21,7 +21,7 @@ import (
 //
 // If the group refuses the build, the error says why, and the group keeps the one that it has. Do not call it concurrently.
 func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed string, err error) {
-	before, err := cl.AwaitGroup(ctx, group, settled)
+	before, err := cl.AwaitGroup(ctx, group, settled())
 	if err == nil {
 		err = cl.install(ctx, label)
 	}
@@ -52,11 +52,12 @@ func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed stri
 	} else if err != nil {
 		return "", err
 	}
+	isSettled := settled()
 	after, err := cl.AwaitGroup(ctx, group, func(s *pb.GroupStatusResponse) error {
 		if runs := machineOf(s).GetRuns(); runs != machine {
 			return fmt.Errorf("group %s still runs %s", group, runs)
 		}
-		return settled(s)
+		return isSettled(s)
 	})
 	// It is not refused: a save or a change of branch says which build is wanted, and the state is for development.
 	if from, to := machineOf(before).GetVersion(), machineOf(after).GetVersion(); versions.IsDowngrade(from, to) {
@@ -71,21 +72,31 @@ type stillHalted struct {
 	at uint64
 }
 
-// settled is a condition for AwaitGroup: the replicas that can be reached run the same machine, and have
-// executed the whole log or are halted in it. A machine that runs may still be on its way to a command that
-// crashes it.
-func settled(s *pb.GroupStatusResponse) error {
-	leading := machineOf(s)
-	for _, r := range s.GetReplicas() {
-		switch m := r.GetMachine(); {
-		case !r.GetReachable() && r.GetNode() != s.GetLeader():
-		case m.GetState() != "running" && m.GetState() != "halted":
-			return fmt.Errorf("the machine of group %s on %s is %s: %s", s.GetInfo().GetSpec().GetName(), r.GetName(), m.GetState(), m.GetError())
-		case m.GetState() != leading.GetState(), m.GetRuns() != leading.GetRuns(), m.GetState() == "running" && r.GetApplied() < r.GetLast():
-			return fmt.Errorf("the replica of group %s on %s is still behind", s.GetInfo().GetSpec().GetName(), r.GetName())
+// settled returns a condition for one call of AwaitGroup: the replicas that can be reached run the same machine, and have
+// executed the log or are halted in it. A machine that runs may still be on its way to a command that crashes it.
+// Entries that come after the first status do not count, because under load a replica never has them all.
+func settled() func(*pb.GroupStatusResponse) error {
+	var id string // the group may be created again
+	var end uint64
+	return func(s *pb.GroupStatusResponse) error {
+		if s.GetInfo().GetId() != id {
+			id, end = s.GetInfo().GetId(), 0
+			for _, r := range s.GetReplicas() {
+				end = max(end, r.GetLast())
+			}
 		}
+		leading := machineOf(s)
+		for _, r := range s.GetReplicas() {
+			switch m := r.GetMachine(); {
+			case !r.GetReachable() && r.GetNode() != s.GetLeader():
+			case m.GetState() != "running" && m.GetState() != "halted":
+				return fmt.Errorf("the machine of group %s on %s is %s: %s", s.GetInfo().GetSpec().GetName(), r.GetName(), m.GetState(), m.GetError())
+			case m.GetState() != leading.GetState(), m.GetRuns() != leading.GetRuns(), m.GetState() == "running" && r.GetApplied() < min(end, r.GetLast()):
+				return fmt.Errorf("the replica of group %s on %s is still behind", s.GetInfo().GetSpec().GetName(), r.GetName())
+			}
+		}
+		return nil
 	}
-	return nil
 }
 
 // machineOf returns the leader's machine.
@@ -142,6 +153,7 @@ func (r *Run) bringGroups(ctx context.Context, statuses []*pb.GroupStatusRespons
 	if r.Present == "" {
 		return nil
 	}
+	failure := ""
 	for i, g := range r.Groups {
 		changed, refusal := r.bring(ctx, g.Name)
 		if statuses[i], err = r.cluster.Status(ctx, g.Name); err != nil {
@@ -150,8 +162,10 @@ func (r *Run) bringGroups(ctx context.Context, statuses []*pb.GroupStatusRespons
 		if changed != "" {
 			fmt.Fprintf(r.Out, "%s %s\n", g.Name, changed)
 		}
-		fmt.Fprint(r.Out, r.refusalText(g.Name, refusal))
+		failure += r.refusalText(g.Name, refusal)
 	}
+	fmt.Fprint(r.Out, failure)
+	r.news.setSaveFailure(failure)
 	return nil
 }
 

@@ -118,7 +118,9 @@ func NewCluster(c ClusterConfig) (*Cluster, error) {
 		}
 		return nil, err
 	}
-	cl := &Cluster{c: c, tree: NewTree(), faultState: faultState{cut: map[link]bool{}, disks: map[*Node]DiskFault{}, clocks: map[*Node]time.Duration{}}}
+	cl := &Cluster{c: c, tree: NewTree(), faultState: faultState{
+		cut: map[link]bool{}, isolated: map[*Node]bool{}, disks: map[*Node]DiskFault{}, clocks: map[*Node]time.Duration{},
+	}}
 	taken := map[int]bool{}
 	for i := range c.Nodes {
 		n, err := newNode(c, i, taken)

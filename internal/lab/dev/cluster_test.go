@@ -75,3 +75,30 @@ func TestStatusWithoutAnyNode(t *testing.T) {
 		t.Error("a node that was not started runs")
 	}
 }
+
+func TestOnlyAnOldDirectoryGivesVSRItsOwnTimeouts(t *testing.T) {
+	run := func(dir string) (hasOwn bool) {
+		r := &Run{Groups: []Group{{"g", "vsr"}}, keepsOldTiming: hasOldTiming(dir)}
+		newCluster(t, ClusterConfig{Dir: dir, Nodes: 1, AnyPorts: true, BlocksOf: r.blocks})
+		return strings.Contains(r.blocks(0), "suspect_after")
+	}
+	fresh, old := t.TempDir(), t.TempDir()
+	newCluster(t, ClusterConfig{Dir: old, Nodes: 1, AnyPorts: true})
+	for i := range 2 {
+		if run(fresh) || !run(old) {
+			t.Errorf("wrong timeouts in run %d", i+1)
+		}
+	}
+}
+
+func TestEachCutIsHealedByItself(t *testing.T) {
+	cl := newCluster(t, ClusterConfig{Dir: t.TempDir(), Nodes: 3, AnyPorts: true, Faults: true})
+	a, b, c := cl.Nodes[0], cl.Nodes[1], cl.Nodes[2]
+	if err := cl.Cut(a, b); err != nil || cl.isCut(c) {
+		t.Errorf("the third node counts as cut off, or: %v", err)
+	}
+	h := &cl.faultState
+	if err := cl.Heal(a); err != nil || !cl.isCut(b) || !h.loses(a, b) || h.loses(a, c) {
+		t.Errorf("after one of two nodes is healed: %v, or: %v", h.isolated, err)
+	}
+}

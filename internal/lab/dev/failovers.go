@@ -2,6 +2,7 @@ package dev
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,15 +17,21 @@ import (
 type Failover struct {
 	trace.Failover
 	Group, Engine string
+	// Fault says what was done at the time At, such as "n1 killed".
+	Fault string
+	At    time.Time
+	// Missing says why there is no trace.Failover. It is "" if there is one.
+	Missing string
 }
 
 // failovers keeps the last failover of each group. The Recorder soon forgets events, so they are analysed as they happen.
 type failovers struct {
 	recorder *trace.Recorder
 	groups   []Group
-
-	// stop ends the goroutine that follows the last fault, and waits for it. Lab.mu guards it.
-	stop func()
+	// "following" has a goroutine for each recent fault of a leader. They end with ctx.
+	ctx       context.Context
+	cancel    context.CancelFunc
+	following sync.WaitGroup
 
 	mu   sync.Mutex
 	last map[string]Failover
@@ -32,7 +39,7 @@ type failovers struct {
 
 const (
 	// recordedEvents are enough for several seconds of the page's load.
-	recordedEvents = 1 << 15
+	recordedEvents = 1 << 16
 	// failoverWithin is how long after a fault its failovers are looked for, every failoverPoll.
 	failoverWithin, failoverPoll = 15 * time.Second, 250 * time.Millisecond
 	// firstCommitWithin is how long a failover waits for a command. An idle group gets none.
@@ -40,49 +47,74 @@ const (
 )
 
 func newFailovers(recorder *trace.Recorder, groups []Group) *failovers {
-	return &failovers{recorder: recorder, groups: groups, stop: func() {}, last: map[string]Failover{}}
+	f := &failovers{recorder: recorder, groups: groups, last: map[string]Failover{}}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	return f
 }
 
-// onFault is called right before a node is killed, paused or cut off. The text follows the node's name.
+func (f *failovers) stop() {
+	f.cancel()
+	f.following.Wait()
+}
+
+// onFault is called right before a running node is killed, paused or cut off. The text follows the node's name.
 func (f *failovers) onFault(node, text string) {
-	f.stop()
 	at := time.Now()
 	f.recorder.Mark(at, node, trace.Down, text)
-	ctx, cancel := context.WithTimeout(context.Background(), failoverWithin)
-	var following sync.WaitGroup
-	following.Go(func() {
-		open := slices.Clone(f.groups)
-		for len(open) > 0 && notify.Sleep(ctx, failoverPoll) {
-			open = slices.DeleteFunc(open, func(g Group) bool { return f.look(g.Name, node, text, at) })
-		}
-	})
-	f.stop = func() {
-		cancel()
-		following.Wait()
+	for _, g := range f.groups {
+		f.following.Go(func() {
+			if r, _ := f.recorder.Since(g.Name, at); r != nil && r.Leader == node {
+				f.follow(Failover{Group: g.Name, Engine: r.Engine, Fault: node + " " + text, At: at}, text)
+			}
+		})
 	}
 }
 
-// look keeps the group's failover, if it has ended. It returns false if it must be called again.
-func (f *failovers) look(group, node, text string, at time.Time) (done bool) {
-	r, err := f.recorder.Since(group, at)
-	if err != nil || r.Leader != node {
-		return true
+// follow waits for the end of a failover. From the start, it takes the place of the group's earlier one.
+func (f *failovers) follow(o Failover, text string) {
+	o.Missing = "waiting for a new leader"
+	f.keep(o)
+	o.Missing = fmt.Sprintf("no other replica became the leader within %s", failoverWithin)
+	for time.Since(o.At) < failoverWithin && notify.Sleep(f.ctx, failoverPoll) {
+		r, err := f.recorder.Since(o.Group, o.At)
+		if err != nil {
+			if o.Missing != "" {
+				o.Missing = "not traced, because " + err.Error()
+			}
+			break
+		}
+		found, err := r.Failover(text)
+		if err != nil && hasReturned(r) {
+			o.Missing = "it was back before another replica became the leader"
+			break
+		} else if err != nil {
+			continue
+		}
+		o.Failover, o.Missing = found, ""
+		took := time.Duration(found.TotalUS()) * time.Microsecond
+		if found.FirstCommitUS == 0 {
+			took += firstCommitWithin
+		}
+		if time.Since(o.At) >= took+trace.ArriveWithin {
+			break
+		}
 	}
-	found, err := r.Failover(text)
-	if err != nil {
-		return false
-	}
-	took := time.Duration(found.TotalUS()) * time.Microsecond
-	if found.FirstCommitUS == 0 {
-		took += firstCommitWithin
-	}
-	if time.Since(at) < took+trace.ArriveWithin {
-		return false
-	}
+	f.keep(o)
+}
+
+// hasReturned reports whether the fault of a recording's leader is over, and so is any election that it has begun.
+func hasReturned(r *trace.Recording) bool {
+	return slices.ContainsFunc(r.Events, func(e trace.Event) bool {
+		return e.Kind == trace.Up && e.Node == r.Leader && time.Since(time.Unix(0, e.At)) > 2*SameTimeout
+	})
+}
+
+func (f *failovers) keep(o Failover) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.last[group] = Failover{found, group, r.Engine}
-	return true
+	if !o.At.Before(f.last[o.Group].At) {
+		f.last[o.Group] = o
+	}
 }
 
 func (f *failovers) onRecovery(node string) { f.recorder.Mark(time.Now(), node, trace.Up, "is back") }

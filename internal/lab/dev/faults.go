@@ -16,6 +16,8 @@ type faultState struct {
 	mu sync.Mutex
 	// The map "cut" has the links that lose all data. A link is one direction between two nodes.
 	cut map[link]bool
+	// isolated has the nodes that Cut has disconnected. All their links lose all data too.
+	isolated map[*Node]bool
 	// delay, jitter and loss apply to all connections between nodes.
 	delay, jitter time.Duration
 	loss          float64
@@ -42,11 +44,7 @@ var errNoFaults = errors.New("this cluster was started without ClusterConfig.Fau
 func (cl *Cluster) Cut(nodes ...*Node) error {
 	return cl.changeFaults(func(h *faultState) {
 		for _, a := range nodes {
-			for _, n := range cl.Nodes {
-				if n != a {
-					h.cut[link{a, n}], h.cut[link{n, a}] = true, true
-				}
-			}
+			h.isolated[a] = true
 		}
 	})
 }
@@ -68,9 +66,10 @@ func (cl *Cluster) Deafen(a *Node) error {
 	})
 }
 
-// Heal removes all cuts to and from a node.
+// Heal removes all cuts to and from a node. Another node that Cut has disconnected stays so.
 func (cl *Cluster) Heal(a *Node) error {
 	return cl.changeFaults(func(h *faultState) {
+		delete(h.isolated, a)
 		for w := range h.cut {
 			if w.from == a || w.to == a {
 				delete(h.cut, w)
@@ -79,17 +78,16 @@ func (cl *Cluster) Heal(a *Node) error {
 	})
 }
 
-// isCut reports whether a node is cut off from all others.
+// isCut reports whether Cut has disconnected a node.
 func (cl *Cluster) isCut(a *Node) bool {
 	h := &cl.faultState
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, n := range cl.Nodes {
-		if n != a && !(h.cut[link{a, n}] && h.cut[link{n, a}]) {
-			return false
-		}
-	}
-	return len(cl.Nodes) > 1
+	return h.isolated[a]
+}
+
+func (h *faultState) loses(from, to *Node) bool {
+	return h.isolated[from] || h.isolated[to] || h.cut[link{from, to}]
 }
 
 // SlowNetwork delays all data between nodes, in each direction, by the given delay plus a random
@@ -194,7 +192,7 @@ func (cl *Cluster) faultsOf(n *Node) Faults {
 			continue // a node without an id has never been ready, so it has no connections yet
 		}
 		l := LinkFault{
-			Node: id, Gossip: Loopback(o.Gossip), CutTo: h.cut[link{n, o}], CutFrom: h.cut[link{o, n}],
+			Node: id, Gossip: Loopback(o.Gossip), CutTo: h.loses(n, o), CutFrom: h.loses(o, n),
 			Delay: h.delay, Jitter: h.jitter, Loss: h.loss, CutGossip: h.noGossip == n || h.noGossip == o,
 		}
 		if h.narrow == o {

@@ -35,14 +35,25 @@ const (
 // follow brings the groups to each saved version of the project, until ctx ends.
 func (r *Run) follow(ctx context.Context, lab *Lab) {
 	var seen uint64 // 0 at first, because the files may have changed while the cluster started
-	failed := ""    // what was said of the last save, if the groups have not taken it
+	// destroyed has the specs of the groups that a fresh start has destroyed, and could not create again.
+	destroyed := map[string]*pb.GroupSpec{}
 	for pause := time.Duration(0); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.Project.Afresh:
-			if said := r.startAfresh(ctx, lab); ctx.Err() == nil {
-				fmt.Fprint(r.Out, said)
+			r.news.setAfresh(Afresh{IsBusy: true})
+			outcome := Afresh{Text: "The groups have started afresh"}
+			if err := r.startAfresh(ctx, lab, destroyed); err != nil {
+				outcome = Afresh{Text: err.Error(), HasFailed: true}
+			} else {
+				outcome.Text += " with " + r.Present + "."
+				r.news.setSaveFailure("")
+			}
+			outcome.At = time.Now()
+			r.news.setAfresh(outcome)
+			if ctx.Err() == nil {
+				fmt.Fprintln(r.Out, outcome.Text)
 			}
 		case <-time.After(pause):
 		}
@@ -51,16 +62,16 @@ func (r *Run) follow(ctx context.Context, lab *Lab) {
 		if pause = max(lookEvery, 20*time.Since(began)); now == seen || !notify.Sleep(ctx, settleFor) || r.stamp() != now {
 			continue
 		}
-		switch isNew, failure := r.takeSave(ctx, lab, seen == 0); {
+		isNew, failure := r.takeSave(ctx, lab, seen == 0)
+		switch {
 		case ctx.Err() != nil:
-		case failure == failed: // not repeated, since this output may go to a file in the project
+		case failure == lab.SaveFailure(): // not repeated, since this output may go to a file in the project
 		case failure == "" && !isNew:
 			fmt.Fprintln(r.Out, "The groups have the present files.")
-			failed = ""
 		default:
 			fmt.Fprint(r.Out, failure)
-			failed = failure
 		}
+		r.news.setSaveFailure(failure)
 		seen = now
 	}
 }
@@ -76,7 +87,7 @@ func (r *Run) takeSave(ctx context.Context, lab *Lab, isFirst bool) (isNew bool,
 		return false, fmt.Sprintf(goOn, err)
 	}
 	if isFirst && label == r.Present {
-		return false, ""
+		return false, lab.SaveFailure()
 	}
 	r.Present = label
 	for _, g := range lab.byLastUse() {
@@ -107,8 +118,11 @@ func (r *Run) takeExamples(ctx context.Context, lab *Lab) error {
 	return broken
 }
 
-// startAfresh replaces the groups by empty ones, and returns what to tell the user.
-func (r *Run) startAfresh(ctx context.Context, lab *Lab) string {
+// startAfresh replaces the groups by empty ones. The page's load waits meanwhile.
+func (r *Run) startAfresh(ctx context.Context, lab *Lab, destroyed map[string]*pb.GroupSpec) error {
+	if err := r.cluster.needAll("a fresh start"); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	label, err := r.Project.Build(ctx)
@@ -120,34 +134,35 @@ func (r *Run) startAfresh(ctx context.Context, lab *Lab) string {
 		err = r.cluster.install(ctx, label)
 	}
 	if err != nil {
-		return fmt.Sprintf("%v\nThe groups keep their state, because the present files cannot start.\n", err)
+		return fmt.Errorf("%w\nThe groups keep their state, because the present files cannot start", err)
 	}
-	defer lab.forgetClient()
+	defer lab.suspendClients()()
 	for _, g := range r.Groups {
-		if err := r.cluster.makeAgain(ctx, g.Name, label); err != nil {
-			return fmt.Sprintf("%s has not started afresh: %v\n", g.Name, err)
+		if err := r.cluster.makeAgain(ctx, g.Name, label, destroyed); err != nil {
+			return fmt.Errorf("%s has not started afresh: %w", g.Name, err)
 		}
 	}
-	return "The groups have started afresh with " + label + ".\n"
+	return nil
 }
 
-// makeAgain destroys a group, and creates an empty one like it with a build.
-func (cl *Cluster) makeAgain(ctx context.Context, group, label string) error {
-	s, err := cl.AwaitGroup(ctx, group, func(*pb.GroupStatusResponse) error { return nil })
-	if err != nil {
+// makeAgain destroys a group, and creates an empty one like it with a build. In between, its spec is in "destroyed".
+func (cl *Cluster) makeAgain(ctx context.Context, group, label string, destroyed map[string]*pb.GroupSpec) error {
+	node := cl.Nodes[0].RPC()
+	switch s, err := node.GroupStatus(ctx, &pb.GroupStatusRequest{Group: group}); {
+	case err == nil:
+		destroyed[group] = s.GetInfo().GetSpec()
+		if _, err := node.DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: group, Confirm: group}); err != nil {
+			return err
+		}
+	case destroyed[group] == nil:
 		return err
 	}
-	leader, err := cl.Leader(s)
-	if err != nil {
-		return err
-	}
-	spec := s.GetInfo().GetSpec()
+	spec := destroyed[group]
 	spec.Machine = "plugin:" + label
-	if _, err = leader.RPC().DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: group, Confirm: group}); err == nil {
-		_, err = leader.RPC().CreateGroup(ctx, &pb.CreateGroupRequest{Spec: spec})
+	if _, err := node.CreateGroup(ctx, &pb.CreateGroupRequest{Spec: spec}); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = cl.AwaitGroup(ctx, group, settled)
-	}
+	delete(destroyed, group)
+	_, err := cl.AwaitGroup(ctx, group, settled())
 	return err
 }

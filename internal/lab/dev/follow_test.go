@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
 func TestTheRunsOwnDataIsNoSave(t *testing.T) {
@@ -68,5 +70,21 @@ func TestEditedStepShowsItsDifference(t *testing.T) {
 	}
 	if got := r.refusalText("shop", errors.New("it is broken")); !strings.Contains(got, "or press r to start afresh") {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestGroupSettlesUnderLoad(t *testing.T) {
+	isSettled := settled()
+	for _, c := range []struct {
+		id            string
+		applied, last uint64
+		want          bool
+	}{{"old", 90, 100, false}, {"old", 99, 110, false}, {"old", 100, 120, true}, {"new", 1, 5, false}, {"new", 5, 9, true}} {
+		err := isSettled(&pb.GroupStatusResponse{Info: &pb.GroupInfo{Id: c.id}, Leader: "a", Replicas: []*pb.ReplicaStatus{
+			{Node: "a", Reachable: true, Applied: c.applied, Last: c.last, Machine: &pb.MachineStatus{State: "running"}},
+		}})
+		if (err == nil) != c.want {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }

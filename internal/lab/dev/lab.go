@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -107,26 +108,65 @@ func (l *Lab) Group(name string) (_ *client.Group, err error) {
 	return l.client.Group(name), nil
 }
 
-// forgetClient is called when the groups that the form and the load know are gone.
-func (l *Lab) forgetClient() {
+// suspendClients ends the sessions of the form and the load, because their groups are about to go. The
+// result starts the load again, if it ran.
+func (l *Lab) suspendClients() (resume func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.rest(); l.client != nil {
+	wasLoaded := l.load != nil
+	l.closeClients()
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		wasLoaded = wasLoaded || l.load != nil
+		l.closeClients() // those that were opened meanwhile
+		if wasLoaded {
+			_ = l.begin() // the page shows that there is no load, and why
+		}
+	}
+}
+
+func (l *Lab) closeClients() {
+	l.rest()
+	if l.client != nil {
 		_ = l.client.Close()
 		l.client = nil
 	}
 }
 
-// NodeState is a node's name, client address and state.
-type NodeState struct{ Name, Addr, State string }
+// Timeout returns the time without a heartbeat after which the groups of a run suspect their leaders, as they were
+// created. It is 0 if the engines have different ones.
+func (l *Lab) Timeout() time.Duration {
+	if l.run.keepsOldTiming {
+		return 0
+	}
+	return SameTimeout
+}
+
+// NodeState is a node's name, client address and state. A node that has ended or is paused can be cut off too.
+type NodeState struct {
+	Name, Addr, State string
+	IsCut             bool
+}
 
 // Nodes returns the states of all nodes, in order.
 func (l *Lab) Nodes() []NodeState {
+	cl := l.run.cluster
 	var out []NodeState
-	for _, n := range l.run.cluster.Nodes {
-		out = append(out, NodeState{n.Name, n.ClientAddr(), l.run.cluster.stateOf(n)})
+	for _, n := range cl.Nodes {
+		out = append(out, NodeState{n.Name, n.ClientAddr(), cl.stateOf(n), cl.isCut(n)})
 	}
 	return out
+}
+
+// needAll returns an error unless every node runs without a fault.
+func (cl *Cluster) needAll(purpose string) error {
+	for _, n := range cl.Nodes {
+		if state := cl.stateOf(n); state != StateRunning {
+			return fmt.Errorf("every node must take part in %s: restart, resume or reconnect %s first", purpose, n.Name)
+		}
+	}
+	return nil
 }
 
 func (cl *Cluster) stateOf(n *Node) string {
@@ -179,7 +219,9 @@ func (l *Lab) Do(act, node string) error {
 		if !l.Follows() {
 			return errors.New("only a run that follows the files of a plugin can start afresh")
 		}
-		notify.Poke(l.run.Project.Afresh)
+		if !l.Afresh().IsBusy {
+			notify.Poke(l.run.Project.Afresh)
+		}
 		return nil
 	}
 	cl := l.run.cluster
@@ -188,31 +230,41 @@ func (l *Lab) Do(act, node string) error {
 		return fmt.Errorf("there is no node %q", node)
 	}
 	n := cl.Nodes[i]
-	if act == ActStart {
-		return l.start(n)
+	wasRunning := cl.stateOf(n) == StateRunning
+	if text, isFault := faultTexts[act]; isFault && wasRunning {
+		l.failovers.onFault(node, text)
 	}
-	if n.Ended() {
-		return fmt.Errorf("node %s is not running", node)
-	}
-	switch act {
-	case ActKill:
-		p := n.Process()
-		l.killed[p] = true
-		l.failovers.onFault(node, "killed")
-		p.Kill()
-		return nil
-	case ActPause:
-		l.failovers.onFault(node, "paused")
-		return n.Process().Pause()
-	case ActResume:
+	err := l.doTo(act, n)
+	if !wasRunning && cl.stateOf(n) == StateRunning {
 		l.failovers.onRecovery(node)
+	}
+	return err
+}
+
+var faultTexts = map[string]string{ActKill: "killed", ActPause: "paused", ActCut: "cut off"}
+
+func (l *Lab) doTo(act string, n *Node) error {
+	switch act {
+	case ActStart:
+		return l.start(n)
+	case ActKill:
+		if p := n.Process(); !n.Ended() {
+			l.killed[p] = true
+			p.Kill()
+		}
+		return nil
+	case ActPause, ActResume:
+		if n.Ended() {
+			return fmt.Errorf("node %s is not running", n.Name)
+		}
+		if act == ActPause {
+			return n.Process().Pause()
+		}
 		return n.Process().Resume()
 	case ActCut:
-		l.failovers.onFault(node, "cut off")
-		return cl.Cut(n)
+		return l.run.cluster.Cut(n)
 	case ActHeal:
-		l.failovers.onRecovery(node)
-		return cl.Heal(n)
+		return l.run.cluster.Heal(n)
 	}
 	return fmt.Errorf("unknown action %q", act)
 }
@@ -224,7 +276,6 @@ func (l *Lab) start(n *Node) error {
 	if err := n.Start(); err != nil {
 		return err
 	}
-	l.failovers.onRecovery(n.Name)
 	l.follow(n)
 	return nil
 }
@@ -261,16 +312,16 @@ func (l *Lab) rest() {
 // close stops the load. It also resumes and reconnects nodes that otherwise could not stop
 // gracefully.
 func (l *Lab) close() {
-	l.forgetClient()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.closeClients()
 	l.failovers.stop()
 	cl := l.run.cluster
 	for _, n := range cl.Nodes {
-		switch state := cl.stateOf(n); {
-		case state == StatePaused:
+		if cl.stateOf(n) == StatePaused {
 			_ = n.Process().Resume() // fails only if the process has exited
-		case state == StateCut && l.run.Keep:
+		}
+		if cl.isCut(n) && l.run.Keep {
 			_ = cl.Heal(n) // a node that is cut off cannot stop gracefully, which matters only if its data is kept
 		}
 	}

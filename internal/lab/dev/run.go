@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"runtime"
@@ -71,6 +70,9 @@ type Run struct {
 
 	cluster  *Cluster
 	recorder *trace.Recorder
+	// keepsOldTiming: see oldTiming.
+	keepsOldTiming bool
+	news           news
 }
 
 // Debug describes a plugin that the user or a debugger starts.
@@ -263,27 +265,18 @@ func (r *Run) blocks(i int) (text string) {
 	if r.Plugin != nil {
 		text = r.Plugin(r.Break == breakCorrupt && i == r.Nodes-1)
 	}
+	if !r.keepsOldTiming {
+		text += sameTiming
+	}
 	for _, g := range r.Groups {
+		options := ""
+		if r.keepsOldTiming && g.Engine == "vsr" {
+			options = oldTiming
+		}
 		text += fmt.Sprintf("\ngroup %s {\n  engine   = %s\n  machine  = %s\n  replicas = %d\n%s}\n",
-			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+cmp.Or(r.Present, r.Machine)), r.Nodes, timingLine(g.Engine))
+			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+cmp.Or(r.Present, r.Machine)), r.Nodes, options)
 	}
 	return text + r.Deploy
-}
-
-// ownTiming has, by engine, the group options that replace the node's timing settings. Engines
-// that use the node's settings are not in the map.
-var ownTiming = map[string]map[string]string{"vsr": {"heartbeat": "20ms", "suspect_after": "100ms"}}
-
-// timingLine returns an engine's ownTiming as a line of a group's block.
-func timingLine(engine string) string {
-	var options []string
-	for _, key := range slices.Sorted(maps.Keys(ownTiming[engine])) {
-		options = append(options, key+" = "+Quote(ownTiming[engine][key]))
-	}
-	if len(options) == 0 {
-		return ""
-	}
-	return "  options  = { " + strings.Join(options, ", ") + " } # for one computer, because the timing block is for raft here\n"
 }
 
 // engineOf returns what a group runs on now. One in a kept directory may have switched.
@@ -298,7 +291,7 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 		Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, AnyPorts: r.AnyPorts, LogLevel: r.LogLevel,
 		BlocksOf: r.blocks, Builds: r.Builds, Faults: r.Site != nil && runtime.GOOS != "windows",
 	}, AllRunning(r.Nodes)
-	r.recorder = trace.NewRecorder(recordedEvents)
+	r.recorder, r.keepsOldTiming = trace.NewRecorder(recordedEvents), hasOldTiming(r.Dir)
 	if r.Site != nil { // only the page shows failovers
 		config.Recorder = r.recorder
 	}
@@ -306,9 +299,9 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 		running := started
 		started = func(s *pb.GroupStatusResponse) error {
 			if machineOf(s).GetState() == "halted" {
-				return settled(s)
+				return settled()(s)
 			}
-			return cmp.Or(running(s), settled(s))
+			return cmp.Or(running(s), settled()(s))
 		}
 	}
 	if r.Debug != nil { // the machine comes when the user likes

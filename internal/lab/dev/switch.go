@@ -33,23 +33,17 @@ func (l *Lab) Switch(ctx context.Context, group, engine string) error {
 	if !slices.Contains(l.Engines(group), engine) {
 		return fmt.Errorf("group %q cannot switch to %q here", group, engine)
 	}
-	var addrs []string
-	for _, n := range l.Nodes() {
-		if n.State == StateRunning {
-			addrs = append(addrs, n.Addr)
-		}
+	if err := l.run.cluster.needAll("a switch"); err != nil {
+		return err
 	}
-	if len(addrs) < len(l.run.cluster.Nodes) {
-		return errors.New("every node must take part in a switch: restart, resume or reconnect the others first")
-	}
-	c, err := client.New(client.Config{Addresses: addrs})
+	c, err := client.New(client.Config{Addresses: l.run.cluster.ClientAddrs()})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, switchWithin)
 	defer cancel()
-	_, err = c.Group(group).SwitchEngine(ctx, client.SwitchOptions{Engine: engine, Durability: "disk", Options: ownTiming[engine]})
+	_, err = c.Group(group).SwitchEngine(ctx, client.SwitchOptions{Engine: engine, Durability: "disk"})
 	return err
 }
 
@@ -74,7 +68,7 @@ func (s *subject) switchAndBack(ctx context.Context) error {
 	for range switchClients {
 		c.all.Go(func() { c.count(ctx) })
 	}
-	err = s.switchTo(ctx, client.SwitchOptions{Engine: other, Durability: "disk", Options: ownTiming[other]})
+	err = s.switchTo(ctx, client.SwitchOptions{Engine: other, Durability: "disk"})
 	if err == nil {
 		err = s.switchTo(ctx, client.SwitchOptions{Engine: spec.GetEngine(), Durability: spec.GetDurability(), Options: spec.GetOptions()})
 	}

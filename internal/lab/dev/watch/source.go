@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
@@ -147,17 +147,12 @@ func (s *source) numbers(ctx context.Context, groups []string) map[string]uint64
 	return out
 }
 
-// forward lets a node answer a request.
-func (s *source) forward(w http.ResponseWriter, r *http.Request) error {
-	addrs := s.addrs()
-	if len(addrs) == 0 {
-		return errNobody
+// requireKV keeps the bytes of the key-value machine from another machine, which would misinterpret them.
+func (s *source) requireKV(ctx context.Context, group string) error {
+	var r service.ReplicaStatus
+	err := s.ask(ctx, "/v1/groups/"+url.PathEscape(group)+"?local", &r)
+	if err == nil && r.Machine.Name != kv.Name {
+		return engine.ErrInvalid.Because("group %q does not run the key-value machine, or has not started it yet", group)
 	}
-	var err error
-	(&httputil.ReverseProxy{
-		Transport:    s.client.Transport,
-		Rewrite:      func(p *httputil.ProxyRequest) { p.SetURL(&url.URL{Scheme: "http", Host: addrs[0]}) },
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, e error) { err = e },
-	}).ServeHTTP(w, r)
 	return err
 }

@@ -19,7 +19,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -56,7 +55,7 @@ func Serve(lab *dev.Lab, l net.Listener, version string, termText func(string, e
 	s := &site{lab: lab, source: newSource(lab), origin: http.NewCrossOriginProtection(), token: rand.Text()}
 	s.page = page.New(page.Config{
 		Source: s.source, NumbersOf: s.source.numbers, Keys: true, Name: "dev", Version: version, TermText: termText, Panel: s.panel, Explain: manual.HTML,
-		CommandToken: s.token, MachineFirst: lab.Home() != "", ShowsOutput: func(*http.Request, string) bool { return true },
+		CommandToken: s.token, Alert: lab.SaveFailure, MachineFirst: lab.Home() != "", ShowsOutput: func(*http.Request, string) bool { return true },
 	})
 	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 32 << 10}
 	done := make(chan struct{})
@@ -81,7 +80,7 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.Method + " " + r.URL.Path {
 	case "GET /":
 		if home := s.lab.Home(); home != "" && r.URL.RawQuery == "" {
-			http.Redirect(w, r, "/?"+url.Values{"group": {home}}.Encode(), http.StatusSeeOther)
+			conclude(w, "./?"+url.Values{"group": {home}}.Encode(), nil)
 		} else {
 			err = s.page.Whole(w, r)
 		}
@@ -94,11 +93,14 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "POST /act":
 		s.act(w, r)
 	default:
-		if keys, _ := path.Match("/groups/*/kv", r.URL.Path); keys && r.Method == http.MethodGet {
-			err = s.source.forward(w, r)
-		} else if to := formPath.FindStringSubmatch(r.URL.Path); to != nil && r.Method == http.MethodPost {
-			err = s.send(w, r, to[1], to[2] == "propose")
-		} else {
+		switch keys, form := keysPath.FindStringSubmatch(r.URL.Path), formPath.FindStringSubmatch(r.URL.Path); {
+		case keys != nil && r.Method == http.MethodGet:
+			err = s.keys(w, r, keys[1])
+		case keys != nil && r.Method == http.MethodPost:
+			s.writeKey(w, r, keys[1])
+		case form != nil && r.Method == http.MethodPost:
+			err = s.send(w, r, form[1], form[2] == "propose")
+		default:
 			http.NotFound(w, r)
 		}
 	}
@@ -136,11 +138,17 @@ func (s *site) act(w http.ResponseWriter, r *http.Request) {
 		err = s.lab.Do(act, target)
 	}
 	s.page.Refresh()
+	conclude(w, "./", err)
+}
+
+// conclude answers with the error, or else sends the browser to a relative link. http.Redirect would make that absolute.
+func conclude(w http.ResponseWriter, next string, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	http.Redirect(w, r, "/", http.StatusSeeOther)
+	w.Header().Set("Location", next)
+	w.WriteHeader(http.StatusSeeOther)
 }
 
 // admits refuses a request unless it comes from the page.
@@ -200,7 +208,10 @@ type nodeView struct {
 	Buttons []button
 }
 
-type button struct{ Do, Text string }
+type button struct {
+	Do, Text   string
+	IsDisabled bool
+}
 
 // groupView is a group with the engines to which it can switch.
 type groupView struct {
@@ -210,60 +221,81 @@ type groupView struct {
 
 // failoverView is a group's last failover.
 type failoverView struct {
-	Group, Phases string
-	Diagram       template.HTML
+	dev.Failover
+	Phases  string
+	Diagram template.HTML
 }
 
 // keyWidth is that of the diagrams' key, in pixels. It fits on a phone.
 const keyWidth = 350
 
-func failoverViews(all []dev.Failover) []failoverView {
+// failoverViews reports whether any of its results has a diagram.
+func failoverViews(all []dev.Failover) (out []failoverView, hasDiagram bool) {
 	var scenes []diagram.Scene
 	for _, f := range all {
-		f.Scene.Title = f.Group + ", on " + f.Engine
-		scenes = append(scenes, f.Scene)
-	}
-	var out []failoverView
-	for i, svg := range diagram.Parts(scenes, diagram.Options{}) {
-		f := all[i]
-		phases := "detection " + diagram.Duration(f.DetectionUS) + ", election " + diagram.Duration(f.ElectionUS)
-		if f.FirstCommitUS > 0 {
-			phases += ", first commit " + diagram.Duration(f.FirstCommitUS)
+		if f.Missing == "" {
+			f.Scene.Title = f.Group + ", on " + f.Engine
+			scenes = append(scenes, f.Scene)
 		}
-		out = append(out, failoverView{f.Group, phases, template.HTML(svg)}) //nolint:gosec // the renderer escapes all texts
 	}
-	return out
+	diagrams := diagram.Parts(scenes, diagram.Options{})
+	for _, f := range all {
+		v := failoverView{Failover: f, Phases: f.Missing}
+		if f.Missing == "" {
+			v.Diagram, diagrams = template.HTML(diagrams[0]), diagrams[1:] //nolint:gosec // the renderer escapes all texts
+			v.Phases = "detection " + diagram.Duration(f.DetectionUS) + ", election " + diagram.Duration(f.ElectionUS)
+		}
+		if f.FirstCommitUS > 0 {
+			v.Phases += ", first commit " + diagram.Duration(f.FirstCommitUS)
+		}
+		out = append(out, v)
+	}
+	return out, len(scenes) > 0
 }
 
-// buttons are the possible actions for a node in each state.
-var buttons = map[string][]button{
-	dev.StateRunning: {{dev.ActKill, "Kill"}, {dev.ActPause, "Pause"}, {dev.ActCut, "Cut off"}},
-	dev.StateEnded:   {{dev.ActStart, "Restart"}},
-	dev.StatePaused:  {{dev.ActResume, "Resume"}, {dev.ActKill, "Kill"}},
-	dev.StateCut:     {{dev.ActHeal, "Reconnect"}, {dev.ActKill, "Kill"}},
+// buttonsOf returns a button for each fault, which causes it or undoes it. So no button ever takes the place of another fault's.
+func buttonsOf(n dev.NodeState) []button {
+	hasEnded := n.State == dev.StateEnded
+	kill, pause, cut := button{dev.ActKill, "Kill", false}, button{dev.ActPause, "Pause", hasEnded}, button{dev.ActCut, "Cut off", hasEnded}
+	if hasEnded {
+		kill = button{Do: dev.ActStart, Text: "Restart"}
+	}
+	if n.State == dev.StatePaused {
+		pause = button{Do: dev.ActResume, Text: "Resume"}
+	}
+	if n.IsCut {
+		cut = button{Do: dev.ActHeal, Text: "Reconnect"}
+	}
+	return []button{kill, pause, cut}
 }
 
 func (s *site) panel(scene page.Scene) (template.HTML, error) {
 	v := struct {
-		Token     string
-		Rate      int
-		Mute      string
-		Loaded    bool
-		Afresh    bool
-		Nodes     []nodeView
-		Groups    []groupView
-		Failovers []failoverView
-		Key       template.HTML
-	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded(), Afresh: s.lab.Follows()}
-	for _, b := range s.lab.Nodes() {
-		v.Nodes = append(v.Nodes, nodeView{b, scene.Leads[b.Name], buttons[b.State]})
+		Token           string
+		Rate            int
+		Mute            string
+		Timeout         time.Duration
+		Loaded, Follows bool
+		Afresh          dev.Afresh
+		Nodes           []nodeView
+		Groups          []groupView
+		Failovers       []failoverView
+		HasDiagram      bool
+		Key             template.HTML
+	}{
+		Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Timeout: s.lab.Timeout(),
+		Loaded: s.lab.Loaded(), Follows: s.lab.Follows(), Afresh: s.lab.Afresh(),
+	}
+	for _, n := range s.lab.Nodes() {
+		v.Nodes = append(v.Nodes, nodeView{n, scene.Leads[n.Name], buttonsOf(n)})
 	}
 	for _, g := range scene.Groups {
 		if others := slices.DeleteFunc(slices.Clone(s.lab.Engines(g.Group)), func(e string) bool { return e == g.Engine }); len(others) > 0 {
 			v.Groups = append(v.Groups, groupView{g, others})
 		}
 	}
-	v.Failovers, v.Key = failoverViews(s.lab.Failovers()), template.HTML(diagram.Key(keyWidth)) //nolint:gosec // it has no foreign text
+	v.Failovers, v.HasDiagram = failoverViews(s.lab.Failovers())
+	v.Key = template.HTML(diagram.Key(keyWidth)) //nolint:gosec // it has no foreign text
 	var out strings.Builder
 	err := panel.Execute(&out, v)
 	return template.HTML(out.String()), err //nolint:gosec // html/template has escaped it
