@@ -67,7 +67,7 @@ func (c *coverage) add(r *reached) {
 
 func (c *coverage) describe(spec protocol.Spec) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "no bug in %d runs. So many of them had:\n", c.runs)
+	fmt.Fprintf(&b, "no bug in %d runs. Runs that had, among the faults:\n", c.runs)
 	for s, runs := range c.situations {
 		fmt.Fprintf(&b, "%8d %s\n", runs, situationTexts[s])
 	}

@@ -11,8 +11,9 @@ import (
 
 const (
 	progress = "progress"
-	// healTicks is the time in which a majority without faults must work again.
-	healTicks = 30 * protocol.ElectionTicks
+	// healTicks is the time in which a majority without faults must work again. In a bare one, only one replica may be able to
+	// win, and a correct Raft without a pre-vote then loses many elections in a row.
+	healTicks = 100 * protocol.ElectionTicks
 	// floodMax is how many messages one tick may cause.
 	floodMax = 10_000
 	// firstHealID is above the ids of the walk.

@@ -52,7 +52,9 @@ func walk(s setup) *world {
 		}
 	}
 	k.exploit()
+	amongFaults := k.w.reached
 	k.w.checkProgress()
+	k.w.reached = amongFaults
 	return k.w
 }
 
