@@ -238,3 +238,26 @@ func TestLeaderOfAPartialEngineDoesNotGiveWay_extended(t *testing.T) {
 		}
 	})
 }
+
+// The successor would ignore the request, and the leader would hold commands back meanwhile.
+func TestTransferWaitsForEveryNodesBinary(t *testing.T) {
+	isOld := true
+	builds := func(c *NodeConfig) {
+		lacks := engine.Features{FixedMembers: true, NoTransfer: isOld && c.Name == "n3"}
+		c.Engines["partial"] = partial.Driver(raftengine.Driver(), lacks, func(err error) { t.Error(err) })
+	}
+	withPartialEngine(t, "aaa", builds, func(r partialRig) {
+		nodes := r.form(3)
+		n, spec := nodes[0], partialSpec("notes")
+		spec.Replicas, spec.Nodes = 2, []engine.NodeID{nodes[0].id, nodes[1].id}
+		r.registered(nodes[2])
+		_, err := n.CreateGroup(r.ctx(time.Minute), spec)
+		r.must(err)
+		r.propose(n, "notes", "one")
+		r.refused("transfer", n.Transfer(r.ctx(time.Minute), "notes", ""), engine.ErrUnsupported, "cannot transfer")
+		r.stop("n3")
+		isOld = false
+		r.start("n3")
+		r.eventually("a transfer", func() bool { return n.Transfer(r.ctx(time.Minute), "notes", "") == nil })
+	})
+}

@@ -177,8 +177,6 @@ const (
 	MembersByEras = 10
 	// LeaderPlacesEnd: a node that leaves the cluster is no longer the place of any group's leader.
 	LeaderPlacesEnd = 10
-	// KitHandover: the leader of an engine from the protocol kit can ask another replica to campaign.
-	KitHandover = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -68,9 +68,10 @@ type Protocol interface {
 // A Campaigner is a Protocol whose leadership can be transferred. Without it, only a timeout changes the leader.
 //
 // The kit does the leader's part. It holds proposals back, waits until [Status.Match] shows that the successor
-// has the whole log, and then asks that replica to campaign.
+// has the whole log, and then asks that replica to campaign. If the caller names no successor, it takes one that sends a message meanwhile.
 type Campaigner interface {
 	// Campaign begins an election at once. The other members must take part although they have a leader, so skip any pre-vote.
+	// It should raise the term before it returns. Otherwise the transfer is reported as a failure of the old leader.
 	// It is called on a replica that does not lead, and whose term is still that of the leader. The request
 	// may be late or repeated, so safety must not depend on it.
 	Campaign()

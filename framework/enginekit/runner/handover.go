@@ -7,7 +7,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit/protocol"
-	"github.com/diarchy/diarchy/internal/level"
 )
 
 // A handover asks the loop to transfer the leadership of a term.
@@ -18,7 +17,7 @@ type handover struct {
 
 // Transfer implements engine.Engine. Proposals wait in the inbox meanwhile, and are refused when the successor campaigns.
 func (r *replica) Transfer(ctx context.Context, to engine.NodeID) error {
-	if err := cmp.Or(r.CheckRunning(), r.features.CheckTransfer(), r.checkHandoverLevel()); err != nil {
+	if err := cmp.Or(r.CheckRunning(), r.features.CheckTransfer()); err != nil {
 		return err
 	}
 	release, err := r.BeginChange()
@@ -35,18 +34,6 @@ func (r *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	r.setHandover(&handover{to: r.idOf(to), term: s.Term})
 	defer r.setHandover(nil)
 	return r.AwaitTransfer(ctx, r.Status, s.Term)
-}
-
-// checkHandoverLevel refuses at once what a successor of an earlier release would ignore.
-func (r *replica) checkHandoverLevel() error {
-	at := cmp.Or(r.conf.Level, level.Max)
-	if r.conf.ClusterLevel != nil {
-		at = max(at, r.conf.ClusterLevel())
-	}
-	if at < level.KitHandover {
-		return engine.ErrUnsupported.Because("the group's engine transfers leadership from feature level %d on, and the cluster is at %d: finish its upgrade first", level.KitHandover, at)
-	}
-	return nil
 }
 
 func (r *replica) setHandover(h *handover) {

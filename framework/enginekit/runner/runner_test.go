@@ -16,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit/protocol"
 	"github.com/diarchy/diarchy/framework/enginekit/runner"
-	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -52,7 +51,7 @@ func TestCorruptFilesStopOnlyThatReplica(t *testing.T) {
 			f.damage(text)
 			err := g.start(f)
 			if !engine.IsBeyondRepair(err) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "cannot repair them") {
-				g.t.Errorf("%v, want %q and advice", err, want)
+				g.t.Errorf("%v, want %q", err, want)
 			}
 			g.write(1)
 		})
@@ -231,17 +230,9 @@ func TestSnapshotWaitsForEarlierWrites(t *testing.T) {
 	})
 }
 
-func TestTransferNeedsCampaignAndItsLevel(t *testing.T) {
-	var at atomic.Int64
-	at.Store(level.KitHandover - 1)
-	withGroup(t, func(c *engine.Config) {
-		c.Level, c.ClusterLevel = level.KitHandover-1, func() int { return int(at.Load()) }
-	}, func(g *group) {
+func TestTransferNeedsCampaign(t *testing.T) {
+	withGroup(t, func(*engine.Config) {}, func(g *group) {
 		transfer := func() error { return g.with(engine.RoleLeader).Transfer(context.Background(), "") }
-		if err := transfer(); !errors.Is(err, engine.ErrUnsupported) {
-			g.t.Errorf("below the level: %v", err)
-		}
-		at.Store(level.KitHandover)
 		if g.with(engine.RoleLeader).Status().Handed {
 			g.t.Error("an election counts as a transfer")
 		}

@@ -68,11 +68,13 @@ func New(c *Config, group engine.UUID, r Hosted) *Switcher {
 // Era returns how the replica starts the engine of one of its record's eras.
 func (h *Switcher) Era(record *datadir.Record, era service.Era, with service.EngineSettings, driver engine.Driver) replica.EraConfig {
 	// Another node's binary may declare what this one's does not, and the catalogue goes by that.
-	isFixed := driver.Features.HasFixedMembers() || catalogue.RestrictionsOf(h.cfg.Views.Get().State, with.Engine).FixedMembers
-	isFixed = isFixed && !record.Group.System
+	declared := func() catalogue.Restrictions { return catalogue.RestrictionsOf(h.cfg.Views.Get().State, with.Engine) }
+	isFixed := (driver.Features.HasFixedMembers() || declared().FixedMembers) && !record.Group.System
+	isPartial := catalogue.DeclaredBy(driver).IsPartial() // a whole engine is not worth a look at every node each time
 	part := record.PartIn(era.ID, h.cfg.ID, isFixed)
 	return replica.EraConfig{
 		Era: era, Driver: driver, Durability: with.Durability, Options: with.Options, Bootstrap: part.Founders, Outside: part.Outside, MayEnd: isFixed,
+		NoTransfer: func() bool { return isPartial && declared().NoTransfer },
 	}
 }
 

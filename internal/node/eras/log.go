@@ -21,6 +21,8 @@ type Era struct {
 	MayEnd bool
 	// Outside says that the replica has no part in the era. Start is then not called: see outside.go.
 	Outside bool
+	// NoTransfer reports whether another node's build of the engine cannot take part in a transfer. It may be nil.
+	NoTransfer func() bool
 	// InMemory says that the engine has the durability "memory".
 	InMemory bool
 	// Start starts the engine. The registerer is nil if the log has none.
@@ -112,6 +114,13 @@ func (e *era) term(t engine.Term) engine.Term { return e.TermBase() + t }
 
 // isPlain reports whether the engine's positions and terms are the group's.
 func (e *era) isPlain() bool { return e.Number == 0 && e.Terms == 0 }
+
+// features are those that the engine has on every node.
+func (e *era) features() engine.Features {
+	f := e.engine.Features()
+	f.NoTransfer = f.NoTransfer || e.NoTransfer != nil && e.NoTransfer()
+	return f
+}
 
 func (e *era) sealed() engine.Position { return engine.Position(e.end.Load()) }
 
@@ -321,11 +330,11 @@ func (l *Log) Change(ctx context.Context, change engine.Change, basedOn uint64) 
 
 // Transfer implements engine.Engine.
 func (l *Log) Transfer(ctx context.Context, to engine.NodeID) error {
-	e := l.row.Load().now.engine
-	if err := e.Features().CheckTransfer(); err != nil {
+	e := l.row.Load().now
+	if err := e.features().CheckTransfer(); err != nil {
 		return l.refuse(err)
 	}
-	return e.Transfer(ctx, to)
+	return e.engine.Transfer(ctx, to)
 }
 
 // Status implements engine.Engine.
@@ -378,7 +387,7 @@ func (l *Log) Changed() <-chan struct{} { return l.changed.Wait() }
 
 // Features implements engine.Engine. No later engine need copy the data.
 func (l *Log) Features() engine.Features {
-	f := l.row.Load().now.engine.Features()
+	f := l.row.Load().now.features()
 	f.CopiesData = false
 	return f
 }

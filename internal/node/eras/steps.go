@@ -85,7 +85,7 @@ func (l *Log) Warm(ctx context.Context) (begun bool) {
 	case next.Role != engine.RoleLeader:
 	case !r.next.hasBegun():
 		r.next.proposeOwn([]byte(beginData))
-	case leaderStays && leader != next.Leader && !r.next.engine.Features().NoTransfer:
+	case leaderStays && leader != next.Leader && !r.next.features().NoTransfer:
 		_ = r.next.engine.Transfer(ctx, leader) // the next call tries again
 	}
 	return next.Leader != "" && r.next.hasBegun()
@@ -96,7 +96,7 @@ func (l *Log) Warm(ctx context.Context) (begun bool) {
 func (l *Log) Yield(ctx context.Context) {
 	switch e := l.row.Load().next; {
 	case e == nil || e.engine.Status().Role != engine.RoleLeader:
-	case !e.engine.Features().NoTransfer:
+	case !e.features().NoTransfer:
 		_ = e.engine.Transfer(ctx, "") // the caller tries again
 	case !e.InMemory:
 		_ = l.Cancel(ctx) // likewise

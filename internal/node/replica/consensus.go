@@ -43,7 +43,7 @@ func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	})
 	var err error
 	first := c.era(EraConfig{Era: cfg.Era, Driver: cfg.Engine, Durability: cfg.Durability, Options: cfg.EngineOptions, Bootstrap: cfg.Bootstrap})
-	first.MayEnd, first.Outside = cfg.EraMayEnd, cfg.OutsideEra
+	first.MayEnd, first.Outside, first.NoTransfer = cfg.EraMayEnd, cfg.OutsideEra, cfg.NoTransfer
 	c.log, err = eras.Open(ctx, c, cfg.Metrics, first)
 	c.exporter = export.New(export.Config{
 		Log: c.log, Scan: c.scan, Describe: s.describeExport, Staged: s.staged, BytesPerSec: cfg.Snapshots.BytesPerSec, FirstMachine: cfg.MachineName,
@@ -59,7 +59,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 	}
 	lacksMemory := cfg.shortOf(service.Memory)
 	shortOfMemory := func() bool { return lacksMemory() || s.isCuttingLog.Load() } // the log may be in memory
-	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", MayEnd: e.MayEnd, Outside: e.Outside, Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
+	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", MayEnd: e.MayEnd, Outside: e.Outside, NoTransfer: e.NoTransfer, Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
 		if err := storage.MkdirAll(s.dataDir.FS, EraDir(s.dataDir.Root, e.ID), 0o700); err != nil {
 			return nil, err
 		}

@@ -26,8 +26,9 @@ type EraConfig struct {
 	Options    map[string]string
 	// Bootstrap is nil unless this replica founds the era now.
 	Bootstrap []engine.Member
-	// MayEnd and Outside are those of eras.Era.
+	// These are the fields of eras.Era.
 	MayEnd, Outside bool
+	NoTransfer      func() bool
 }
 
 // EraDir returns the directory of an era's engine, which is inside the replica's directory.

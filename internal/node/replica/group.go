@@ -46,9 +46,10 @@ type GroupConfig struct {
 	Bootstrap []engine.Member
 	Engine    engine.Driver
 	// Era is the era that Bootstrap, Engine, Durability and EngineOptions are for; zero unless the group has
-	// switched its engine. EraMayEnd and OutsideEra are its MayEnd and Outside: see eras.Era.
+	// switched its engine. See eras.Era for the other three.
 	Era                   service.Era
 	EraMayEnd, OutsideEra bool
+	NoTransfer            func() bool
 	// MembersFrozen reports whether a switch is under way now, even if its engine does not run. It may be nil.
 	MembersFrozen func() bool
 	// Durability is "disk" or "memory". Gone reports whether gossip counts a node as gone.

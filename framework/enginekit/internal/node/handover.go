@@ -12,6 +12,9 @@ import (
 // KitHandover is the kit's own message. The leader of Term asks the receiver to campaign. Its name identifies it on the wire.
 type KitHandover struct{ Term uint64 }
 
+// silentTicks is how long a transfer waits to hear from a named successor. In some protocols, an idle follower sends nothing.
+const silentTicks = 3
+
 // handover is a leadership transfer in progress. It exists only while the replica shows itself as the leader.
 type handover struct {
 	// to is the successor, or None while any member will do.
@@ -20,6 +23,7 @@ type handover struct {
 	alive []protocol.ID
 	// hasAsked is set from a KitHandover until the next tick.
 	hasAsked bool
+	ticks    int
 }
 
 // CanCampaign reports whether a protocol is a protocol.Campaigner. It starts a replica to find out, and discards it.
@@ -65,11 +69,14 @@ func (n *Node) askSuccessor() {
 	if h == nil || h.hasAsked || len(n.clients.pending) > 0 {
 		return
 	}
-	i := slices.IndexFunc(h.alive, func(id protocol.ID) bool { return n.Match(id) >= n.log.last() })
-	if i < 0 {
+	hasLog := func(id protocol.ID) bool { return n.Match(id) >= n.log.last() }
+	switch i := slices.IndexFunc(h.alive, hasLog); {
+	case i >= 0:
+		h.to, h.alive = h.alive[i], h.alive[i:i+1]
+	case h.to == protocol.None || h.ticks < silentTicks || !hasLog(h.to):
 		return
 	}
-	h.to, h.alive, h.hasAsked = h.alive[i], h.alive[i:i+1], true
+	h.hasAsked = true
 	p := n.encode(h.to, KitHandover{Term: n.durableTerm})
 	n.stamp(&p, engine.PurposeElection)
 	n.send([]Packet{p})

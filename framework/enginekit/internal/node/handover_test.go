@@ -77,3 +77,15 @@ func TestLateHandoverIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+func TestHandoverAsksASilentSuccessorThatHasTheLog(t *testing.T) {
+	p := start(t, Stored{})
+	p.lead(1)
+	p.n.BeginHandover(2)
+	for tick := 1; tick <= silentTicks; tick++ {
+		p.n.Tick()
+		if to := asked(p.take()); (to == 2) != (tick == silentTicks) || !p.n.TakesProposals() {
+			t.Errorf("at tick %d it has asked %d, or holds proposals for a member that may be dead", tick, to)
+		}
+	}
+}

@@ -158,6 +158,7 @@ func (n *Node) Tick() {
 	}
 	if n.handover != nil {
 		n.handover.hasAsked = false
+		n.handover.ticks++
 	}
 	purpose := engine.PurposeElection
 	if n.reported.Role == protocol.Leader {
