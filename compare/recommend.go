@@ -330,7 +330,9 @@ func (j judge) commands(places []string) (out []string) {
 		// The further places matter only while the first is down.
 		left, mix := l.topology().Without(places[0]), j.Work.mixOf(j.Work.ReadPercent)
 		places = slices.Clone(places)
-		slices.SortStableFunc(places[1:], func(a, b string) int { return cmp.Compare(math.Round(left.Mean(a, mix)), math.Round(left.Mean(b, mix))) })
+		slices.SortStableFunc(places[1:], func(a, b string) int {
+			return cmp.Compare(math.Round(left.Mean(a, mix)), math.Round(left.Mean(b, mix)))
+		})
 		out = append(out, "diarchy group place-leader "+groupName+" --zone "+strings.Join(places[:named], ","))
 	}
 	return out

@@ -53,6 +53,8 @@ const (
 		"Offer less, spread the keys over several groups, or compare on a host with more cores."
 	busy = "This host's cores were more than 60 % busy, so operations probably waited for them. " +
 		"Nodes on servers of their own do not share cores. To see the network alone, stop other programs or offer less."
+	syncs = "That fits writes that wait for a sync under way, or for the leader's sync before a follower's. " +
+		"A disk with faster syncs or more IOPS would help."
 	unknown = "Neither the load, the CPU, the disks nor the network explain that. Repeat the comparison on an idle host. " +
 		"If it stays, the diagrams that --out adds show the engine's steps."
 )
@@ -60,6 +62,7 @@ const (
 func (e Evidence) ofMedian() string {
 	more := e.P50 - e.Least
 	isForwarded := !e.IsWrite && e.Forwarded > e.Least+medianMargin && e.P50 >= e.Forwarded && e.P50 <= medianFactor*e.Forwarded+medianMargin
+	fitsSyncs, fitsRounds := e.IsWrite && more <= 4*e.Sync, e.Commit/4 <= more && more <= 1.5*e.Commit
 	switch {
 	case e.FellBehind:
 		return queue
@@ -70,9 +73,11 @@ func (e Evidence) ofMedian() string {
 			"Use an engine whose followers do, put the leader near the readers, or use stale reads."
 	case e.CPU > cpuMax:
 		return busy
-	case e.IsWrite && more <= 3*e.Sync:
-		return "That fits writes that wait for a sync under way before their own. A disk with faster syncs or more IOPS would help."
-	case e.Commit/4 <= more && more <= 1.5*e.Commit:
+	case fitsSyncs && fitsRounds:
+		return syncs + " An engine that does not overlap its round trips would look the same: a run with faster syncs tells which it is."
+	case fitsSyncs:
+		return syncs
+	case fitsRounds:
 		return "That fits an engine that waits for one round trip to a majority before it begins the next. " +
 			"An engine that overlaps them would help, and so would voters nearer to the leader."
 	}
