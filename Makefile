@@ -241,7 +241,7 @@ bench-overload: ## open-loop load beyond the capacity: spikes on a slow state ma
 bench-watch: ## watches and locks beside etcd's
 	$(call beside-etcd,.) -builtin -engines vsr -loads idle,fanout,lock -clients 1,100 -rounds 1 -length 15s $(SERVICE)
 
-bench-far: ## the same with TLS and distant nodes, on Linux: 20 minutes; FAR='-parts writes -rtt 20ms' measures a part
+bench-far: ## the same with TLS and distant nodes, on Linux; FAR='-parts writes -rtt 20ms' measures a part
 	$(call beside-etcd,./far) $(FAR)
 
 bench-wide: $(NPM_TOOLS) ## many features through each interface, on two sizes, beside etcd and sqlite3, on Linux; WIDE='-parts kv -engines vsr' measures a part

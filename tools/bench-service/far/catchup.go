@@ -30,7 +30,7 @@ type recovery struct {
 
 // catchUp lets a follower of each engine catch up, at the same time: their links are the limit.
 func (b *bench) catchUp(ctx context.Context, rtt time.Duration, t *table) error {
-	all, err := b.start(ctx, b.diarchyKinds(), rtt, 0)
+	all, err := b.start(ctx, b.diarchyKinds(), evenly(rtt))
 	defer b.stop(all)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/lab/topology"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
@@ -65,13 +66,20 @@ func (b *bench) diarchyKinds() []kind {
 	return slices.DeleteFunc(slices.Clone(b.kinds), func(k kind) bool { return k.engine == etcd })
 }
 
+// evenly returns three nodes that are equally far apart.
+func evenly(rtt time.Duration) topology.Topology {
+	return topology.Topology{Voters: []string{"a", "b", "c"}, RTT: func(_, _ string) float64 { return float64(rtt.Microseconds()) }}
+}
+
+func micros(us float64) time.Duration { return time.Duration(us * 1e3) }
+
 // A system is what differs between Diarchy and etcd.
 type system interface {
 	// args returns the arguments of a node's process.
 	args(node int) []string
 	// status asks one node about itself.
 	status(ctx context.Context, node int) (status, error)
-	// connect returns a client that prefers a node, or with anyNode one that uses them as it likes.
+	// connect returns a client that prefers a node.
 	connect(node int) (store.Store, error)
 	// connectOnly returns a client that sends everything to one node.
 	connectOnly(node int) (store.Store, error)
@@ -81,7 +89,7 @@ type system interface {
 	close()
 }
 
-const anyNode = -1
+const noNode = -1
 
 type status struct {
 	leads, knowsLeader bool
@@ -102,20 +110,14 @@ type cluster struct {
 	store  store.Store
 }
 
-// start is startWith for three nodes that are equally far apart.
-func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duration) ([]*cluster, error) {
-	return b.startWith(ctx, kinds, evenly(rtt), syncs)
-}
-
-// startWith starts a cluster of each kind, and waits until they work. With a time for syncs, their
-// disks can be slowed down. The caller must stop the clusters, also after an error.
-func (b *bench) startWith(ctx context.Context, kinds []kind, rtts layout, syncs time.Duration) (all []*cluster, err error) {
+// start starts a cluster of each kind, and waits until they work. The caller must stop the clusters, also after an error.
+func (b *bench) start(ctx context.Context, kinds []kind, where topology.Topology) (all []*cluster, err error) {
 	for _, k := range kinds {
-		c := &cluster{kind: k, leader: anyNode}
-		if c.dir, err = os.MkdirTemp(b.dir, fmt.Sprintf("%s-%s-", k.engine, slices.Max(rtts[0]))); err != nil {
+		c := &cluster{kind: k, leader: noNode}
+		if c.dir, err = os.MkdirTemp(b.dir, k.engine+"-"); err != nil {
 			return all, err
 		}
-		if c.hub, err = newHub(rtts, syncs > 0, b.mtu); err != nil {
+		if c.hub, err = newHub(where, b.mtu); err != nil {
 			return all, err
 		}
 		all = append(all, c)
@@ -140,17 +142,7 @@ func (b *bench) startWith(ctx context.Context, kinds []kind, rtts layout, syncs 
 		}
 		return c.store.Fill(ctx, keys, func() []byte { return store.Value })
 	})
-	b.setSyncs(all, syncs)
 	return all, err
-}
-
-// setSyncs makes every sync take so long, unless the disk is slower.
-func (b *bench) setSyncs(all []*cluster, d time.Duration) {
-	for _, c := range all {
-		for i := range c.hub.nodes {
-			c.hub.holdSyncs(i, d-b.sync)
-		}
-	}
 }
 
 func (b *bench) stop(all []*cluster) {
@@ -218,7 +210,7 @@ func (c *cluster) follower() int { return (c.leader + 1) % c.hub.nodes }
 // settle waits until all nodes have the same term and a leader, and puts the client beside it.
 func (c *cluster) settle(ctx context.Context) error {
 	return await(ctx, 20*time.Millisecond, func(ctx context.Context) (err error) {
-		leader, terms := anyNode, map[uint64]bool{}
+		leader, terms := noNode, map[uint64]bool{}
 		for i := range c.hub.nodes {
 			s, err := c.status(ctx, i)
 			if err == nil && !s.knowsLeader {
@@ -231,7 +223,7 @@ func (c *cluster) settle(ctx context.Context) error {
 				leader, c.term = i, s.term
 			}
 		}
-		if leader == anyNode || len(terms) > 1 {
+		if leader == noNode || len(terms) > 1 {
 			return errors.New("the nodes do not agree on a leader")
 		}
 		if leader != c.leader {

@@ -113,7 +113,7 @@ func (d *diarchySystem) moveLeader(ctx context.Context, from, to int) error {
 func (d *diarchySystem) connect(node int) (store.Store, error) {
 	config := client.Config{Dial: d.hub.dial}
 	for i := range d.hub.nodes {
-		config.Addresses = append(config.Addresses, clientAddr((max(node, 0)+i)%d.hub.nodes))
+		config.Addresses = append(config.Addresses, clientAddr((node+i)%d.hub.nodes))
 	}
 	return d.client(config)
 }

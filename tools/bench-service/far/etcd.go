@@ -67,11 +67,7 @@ func (e *etcdSystem) status(ctx context.Context, node int) (status, error) {
 
 // connect returns a client of only that member, because etcd's client does not look for the leader.
 func (e *etcdSystem) connect(node int) (store.Store, error) {
-	endpoints := e.endpoints
-	if node != anyNode {
-		endpoints = endpoints[node : node+1]
-	}
-	c, err := e.client(endpoints)
+	c, err := e.client(e.endpoints[node : node+1])
 	return store.Etcd(c), err
 }
 

@@ -110,11 +110,3 @@ func TestTableCountsGoals(t *testing.T) {
 		t.Errorf("%d of %d hold in\n%s", tb.held, tb.goals, &out)
 	}
 }
-
-func TestLeastReadWaitsForTheLeaderAndHalfOfTheVoters(t *testing.T) {
-	for node, want := range []time.Duration{60, 60, 60, 60, 80} {
-		if got := threeRegions().leastRead(node, 0); got != want*time.Millisecond {
-			t.Errorf("node %d: %s", node, got)
-		}
-	}
-}

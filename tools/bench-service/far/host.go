@@ -59,30 +59,3 @@ func readProcessors() (p processors) {
 func (p processors) stolenSince(before processors) float64 {
 	return 100 * (p.stolen - before.stolen) / max(1, p.all-before.all)
 }
-
-// An alarm wakes a goroutine on time. Go's own timers are up to a millisecond late.
-type alarm struct {
-	fd   int
-	file *os.File
-}
-
-func newAlarm() (alarm, error) {
-	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
-	if err != nil {
-		return alarm{}, os.NewSyscallError("timerfd_create", err)
-	}
-	return alarm{fd, os.NewFile(uintptr(fd), "alarm")}, nil
-}
-
-func (a alarm) sleepUntil(t time.Time) error {
-	wait := time.Until(t)
-	if wait <= 0 {
-		return nil
-	}
-	if err := unix.TimerfdSettime(a.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(wait))}, nil); err != nil {
-		return os.NewSyscallError("timerfd_settime", err)
-	}
-	var count [8]byte
-	_, err := a.file.Read(count[:])
-	return err
-}

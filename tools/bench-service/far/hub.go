@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/diarchy/diarchy/internal/lab/topology"
 )
 
-// A hub has the sites of one cluster. Its thread delays their packets and their syncs.
+// A hub has the sites of one cluster. Its thread delays their packets.
 type hub struct {
 	nodes int
 	sites []*site
@@ -24,22 +26,19 @@ type hub struct {
 	links    [nodesMax][nodesMax]link // from, to
 	ports    [nodesMax]link           // what a site sends passes its port first
 	firewall firewall                 // nil lets all pass
-	holds    [nodesMax]time.Duration  // what is added to each sync
 	closed   bool
 	// dialling is held for reading during a dial, so that no site is closed meanwhile.
 	dialling sync.RWMutex
 
 	// Only the hub's thread uses these, until it is done. Nothing in a queue overtakes.
 	packets [nodesMax][nodesMax][]waiting
-	syncs   [nodesMax][]waiting
 	late    lateness
 }
 
-// waiting is a packet or a sync.
+// waiting is a packet on a link.
 type waiting struct {
 	due    time.Time
 	packet []byte
-	sync   uint64
 }
 
 const (
@@ -49,17 +48,17 @@ const (
 	idleMax = 100 * time.Millisecond
 )
 
-func newHub(rtts layout, holdSyncs bool, mtu int) (*hub, error) {
-	h := &hub{nodes: len(rtts), done: make(chan struct{})}
+func newHub(where topology.Topology, mtu int) (*hub, error) {
+	h := &hub{nodes: len(where.Voters), done: make(chan struct{})}
 	for i := range h.nodes {
-		s, err := newSite(i, holdSyncs, mtu)
+		s, err := newSite(i, mtu)
 		if err != nil {
 			h.closeSites()
 			return nil, err
 		}
 		h.sites = append(h.sites, s)
 	}
-	h.eachLink(func(from, to int, l *link) { l.delay = rtts[from][to] / 2 })
+	h.eachLink(func(from, to int, l *link) { l.delay = micros(where.RTT(where.Voters[from], where.Voters[to])) / 2 })
 	go h.run()
 	return h, nil
 }
@@ -87,13 +86,6 @@ func (h *hub) forgetConnections() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.firewall = firewall{}
-}
-
-// holdSyncs makes each sync of a node take longer.
-func (h *hub) holdSyncs(node int, d time.Duration) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.holds[node] = d
 }
 
 // dial connects to a node from its own site: a client is beside every node that it talks to.
@@ -129,10 +121,9 @@ func (h *hub) closeSites() {
 func (h *hub) run() {
 	defer close(h.done)
 	bePunctual()
-	fds := make([]unix.PollFd, 2*h.nodes)
+	fds := make([]unix.PollFd, h.nodes)
 	for i, s := range h.sites {
 		fds[i] = unix.PollFd{Fd: int32(s.tun), Events: unix.POLLIN}
-		fds[h.nodes+i] = unix.PollFd{Fd: int32(s.disk), Events: unix.POLLIN}
 	}
 	for buf := make([]byte, mtuMax); ; {
 		wait := unix.NsecToTimespec(int64(max(0, time.Until(h.deliver()))))
@@ -140,15 +131,9 @@ func (h *hub) run() {
 			continue // a signal
 		}
 		h.mu.Lock()
-		for i, s := range h.sites {
+		for i := range h.sites {
 			if fds[i].Revents&unix.POLLIN != 0 {
 				h.receive(i, buf)
-			}
-			if fds[h.nodes+i].Revents&unix.POLLIN == 0 {
-				continue
-			}
-			if id, ok := nextSync(s.disk); ok {
-				h.syncs[i] = append(h.syncs[i], waiting{due: time.Now().Add(h.holds[i]), sync: id})
 			}
 		}
 		closed := h.closed
@@ -197,23 +182,18 @@ func (h *hub) receive(from int, buf []byte) {
 func (h *hub) deliver() time.Time {
 	now := time.Now()
 	next := now.Add(idleMax)
-	drain := func(queue *[]waiting, pass func(waiting)) {
-		q := *queue
-		for ; len(q) > 0 && !q[0].due.After(now); q = q[1:] {
-			pass(q[0])
-			q[0] = waiting{}
-		}
-		if *queue = q; len(q) > 0 && q[0].due.Before(next) {
-			next = q[0].due
-		}
-	}
 	for to, s := range h.sites {
-		drain(&h.syncs[to], func(w waiting) { releaseSync(s.disk, w.sync) })
 		for from := range h.nodes {
-			drain(&h.packets[from][to], func(w waiting) {
-				h.late.record(time.Since(w.due))
-				_, _ = unix.Write(s.tun, w.packet) // a packet may be lost
-			})
+			q := h.packets[from][to]
+			for ; len(q) > 0 && !q[0].due.After(now); q = q[1:] {
+				h.late.record(time.Since(q[0].due))
+				_, _ = unix.Write(s.tun, q[0].packet) // a packet may be lost
+				q[0] = waiting{}
+			}
+			h.packets[from][to] = q
+			if len(q) > 0 && q[0].due.Before(next) {
+				next = q[0].due
+			}
 		}
 	}
 	return next

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/finetimer"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
@@ -59,7 +60,7 @@ var errOverloaded = errors.New("too many operations are under way")
 
 // apply runs a load until the end, and tells of each operation when it was to begin and how it
 // ended. It calls done from many goroutines.
-func (l load) apply(ctx context.Context, s store.Store, end time.Time, done func(planned time.Time, err error)) error {
+func (l load) apply(ctx context.Context, s store.Store, end time.Time, done func(planned time.Time, err error)) {
 	ctx, cancel := context.WithDeadline(ctx, end.Add(patience))
 	defer cancel()
 	operate := func(planned time.Time) {
@@ -83,19 +84,11 @@ func (l load) apply(ctx context.Context, s store.Store, end time.Time, done func
 			}
 		})
 	}
-	if l.rate == 0 {
-		return nil
-	}
-	a, err := newAlarm()
-	if err != nil {
-		return err
-	}
-	defer a.file.Close()
 	underWay := make(chan struct{}, underWayMax)
-	for next := time.Now(); next.Before(end) && ctx.Err() == nil; {
+	for next := time.Now(); l.rate > 0 && next.Before(end) && ctx.Err() == nil; {
 		planned := next
-		if err := a.sleepUntil(planned); err != nil {
-			return err
+		if wait := time.Until(planned); wait > 0 {
+			finetimer.Sleep(wait)
 		}
 		select {
 		case underWay <- struct{}{}:
@@ -105,7 +98,6 @@ func (l load) apply(ctx context.Context, s store.Store, end time.Time, done func
 		}
 		next = next.Add(time.Duration(rand.ExpFloat64() * float64(time.Second) / float64(l.rate)))
 	}
-	return nil
 }
 
 // figures has the results of a system's turns under one load.
@@ -123,7 +115,7 @@ func (f *figures) turn(ctx context.Context, s store.Store, l load, unmeasured, l
 	var mu sync.Mutex
 	start := time.Now()
 	begin := start.Add(unmeasured)
-	err := l.apply(ctx, s, begin.Add(length), func(planned time.Time, err error) {
+	l.apply(ctx, s, begin.Add(length), func(planned time.Time, err error) {
 		now := time.Now()
 		mu.Lock()
 		defer mu.Unlock()
@@ -138,7 +130,7 @@ func (f *figures) turn(ctx context.Context, s store.Store, l load, unmeasured, l
 	})
 	f.span += time.Since(start)
 	slices.Sort(f.took)
-	return errors.Join(err, ctx.Err())
+	return ctx.Err()
 }
 
 func (f *figures) at(quantile float64) time.Duration {

@@ -14,7 +14,7 @@ func (b *bench) loss(ctx context.Context, t *table) error {
 	var all []*cluster
 	defer func() { b.stop(all) }()
 	for _, rtt := range b.rtts {
-		some, err := b.start(ctx, b.kinds, rtt, 0)
+		some, err := b.start(ctx, b.kinds, evenly(rtt))
 		if all = append(all, some...); err != nil {
 			return err
 		}

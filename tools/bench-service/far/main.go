@@ -4,6 +4,7 @@
 // settings, a delay between the nodes, and operations that arrive at random times. It prints
 // Markdown tables that have each figure beside its goal. 'make bench-far' builds and starts it.
 //
+// It has only what 'diarchy compare' cannot measure: etcd at a distance, and what depends on the kernel's TCP.
 // Each node has a network namespace of its own, and this program carries the packets between them.
 // It needs no root if users may create namespaces and open /dev/net/tun.
 package main
@@ -47,11 +48,8 @@ func atEachRTT(measure func(*bench, context.Context, time.Duration, *table) erro
 
 var parts = []part{
 	{"writes", "Writes: p50, p99 in ms", atEachRTT((*bench).writes)},
-	{"syncs", "Writes with slow syncs: p50, p99 in ms", atEachRTT((*bench).syncs)},
-	{"reads", "Linearizable reads, at the leader and at a follower: p50, p99 in ms", atEachRTT((*bench).reads)},
+	{"reads", "Linearizable reads: p50, p99 in ms", atEachRTT((*bench).reads)},
 	{"regions", "Linearizable reads with 2+2+1 voters in three regions, and the leader in east: p50, p99 in ms", (*bench).regions},
-	{"slow", "One slow follower: writes, p50, p99 in ms", atEachRTT((*bench).slowFollower)},
-	{"failover", "The leader is killed: pause of writes in ms, median and longest", atEachRTT((*bench).failover)},
 	{"catchup", "A follower catches up: share of its link, and seconds from its start", atEachRTT((*bench).catchUp)},
 	{"loss", "1 % of packets lost, and jitter: new views or terms, and p50, p99 of writes in ms", (*bench).loss},
 	{"outages", "Outages: seconds until writes go on steadily, median and range", (*bench).outages},
@@ -61,8 +59,8 @@ var parts = []part{
 type bench struct {
 	kinds       []kind
 	parts       []string
-	rtts, slow  []time.Duration // slow has the times of a sync for the part "syncs"
-	loads       []load          // empty: each part has its own
+	rtts        []time.Duration
+	loads       []load // empty: each part has its own
 	rounds      int
 	faults      []outage
 	runs        int // of each fault
@@ -106,7 +104,6 @@ func parseFlags() (*bench, error) {
 	faults := flag.String("faults", "kill,silent,forget,mtu,narrow", "the faults of the part outages")
 	flag.IntVar(&b.runs, "runs", 5, "how often the part outages measures each fault")
 	rtts := flag.String("rtt", "2ms,5ms,20ms,80ms", "round trips between nodes")
-	syncs := flag.String("syncs", "1ms,5ms", "times of a sync, for the part syncs")
 	loads := flag.String("loads", "", "instead of each part's own: put@300 is 300 writes a second at random times, get@25% a quarter of\n"+
 		"the most reads that the system can take, put*64 is 64 clients that each wait for their answer")
 	flag.IntVar(&b.rounds, "rounds", 2, "how many turns each system has under each load")
@@ -119,20 +116,19 @@ func parseFlags() (*bench, error) {
 	if *diarchy == "" || b.rounds < 1 || b.runs < 1 || b.turn <= 0 || b.lossFor <= 0 || b.link <= 0 || flag.NArg() > 0 {
 		return nil, errors.New("-diarchy must be set, -rounds, -runs, -turn, -loss-for and -link must be positive, and only flags may be given")
 	}
-	var errs [6]error
+	var errs [5]error
 	b.kinds, errs[0] = kindsOf(*diarchy, *engines, *etcd)
 	b.rtts, errs[1] = list("-rtt", *rtts, parseDuration)
-	b.slow, errs[2] = list("-syncs", *syncs, parseDuration)
 	if *loads != "" {
-		b.loads, errs[3] = list("-loads", *loads, parseLoad)
+		b.loads, errs[2] = list("-loads", *loads, parseLoad)
 	}
-	b.parts, errs[4] = list("-parts", *chosen, func(name string) (string, error) {
+	b.parts, errs[3] = list("-parts", *chosen, func(name string) (string, error) {
 		if !slices.Contains(names, name) {
 			return "", fmt.Errorf("%q is none of %s", name, strings.Join(names, ", "))
 		}
 		return name, nil
 	})
-	b.faults, errs[5] = list("-faults", *faults, parseOutage)
+	b.faults, errs[4] = list("-faults", *faults, parseOutage)
 	return b, errors.Join(errs[:]...)
 }
 

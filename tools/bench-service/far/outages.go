@@ -60,7 +60,7 @@ func (b *bench) outages(ctx context.Context, t *table) error {
 	for _, o := range b.faults {
 		pauses := make([][]time.Duration, len(b.kinds))
 		for range b.runs {
-			all, err := b.start(ctx, b.kinds, outageRTT, 0)
+			all, err := b.start(ctx, b.kinds, evenly(outageRTT))
 			if err == nil {
 				err = together(all, func(i int, c *cluster) error {
 					pause, err := c.suffer(ctx, o)
@@ -95,11 +95,7 @@ func (c *cluster) suffer(ctx context.Context, o outage) (time.Duration, error) {
 	for warm := false; !warm; {
 		var err error
 		leader := c.leader
-		if d, ok := c.system.(*diarchySystem); ok {
-			s, err = d.connectOnly(c.follower())
-		} else {
-			s, err = c.connect(c.follower())
-		}
+		s, err = c.connectOnly(c.follower())
 		if err != nil {
 			return 0, err
 		}

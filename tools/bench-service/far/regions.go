@@ -10,48 +10,24 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/lab/topology"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
-// A layout has the round trips between all nodes of a cluster.
-type layout [][]time.Duration
-
-func evenly(rtt time.Duration) layout {
-	return layout{{0, rtt, rtt}, {rtt, 0, rtt}, {rtt, rtt, 0}}
+// threeRegions has two voters in east, two in west and one in eu. The first one leads.
+var threeRegions = topology.Topology{
+	Voters: []string{"east", "east", "west", "west", "eu"},
+	RTT: func(a, b string) float64 {
+		return map[[2]string]float64{{"east", "west"}: 60e3, {"east", "eu"}: 80e3, {"eu", "west"}: 140e3}[[2]string{min(a, b), max(a, b)}]
+	},
 }
-
-// leastRead returns the time until a node has heard from the leader, and from half of the voters.
-func (l layout) leastRead(node, leader int) time.Duration {
-	others := slices.Delete(slices.Clone(l[node]), leader, leader+1)
-	slices.Sort(others)
-	return max(l[node][leader], others[(len(l)+1)/2-2])
-}
-
-// The part "regions" has two voters in east, two in west and one in eu. The first one leads.
-var (
-	regionNames = []string{"east", "west", "eu"}
-	regionOf    = []int{0, 0, 1, 1, 2}
-	regionRTTs  = [3][3]time.Duration{{0, 60, 80}, {60, 0, 140}, {80, 140, 0}} // ms
-)
 
 // regionRate is the operations a second of each region's client.
 const regionRate = 100
 
-func threeRegions() (l layout) {
-	for _, from := range regionOf {
-		var row []time.Duration
-		for _, to := range regionOf {
-			row = append(row, regionRTTs[from][to]*time.Millisecond)
-		}
-		l = append(l, row)
-	}
-	return l
-}
-
 // regions measures reads while the clients of all regions read and write.
 func (b *bench) regions(ctx context.Context, t *table) error {
-	l := threeRegions()
-	all, err := b.startWith(ctx, b.kinds, l, 0)
+	all, err := b.start(ctx, b.kinds, threeRegions)
 	defer b.stop(all)
 	if err != nil {
 		return err
@@ -66,18 +42,14 @@ func (b *bench) regions(ctx context.Context, t *table) error {
 	}
 	for _, writes := range []int{5, 50} {
 		got := make([][3]figures, len(all))
-		for round := range b.rounds {
-			for i := range all {
-				if round%2 == 1 {
-					i = len(all) - 1 - i
-				}
-				if err := all[i].playRegions(ctx, clients[i], &got[i], load{read: true, rate: regionRate, writes: writes}, b.turn); err != nil {
-					return fmt.Errorf("%s: %w", all[i].name, err)
-				}
-			}
+		err := b.takeTurns(all, func(i int, c *cluster) error {
+			return c.playRegions(ctx, clients[i], &got[i], load{read: true, rate: regionRate, writes: writes}, b.turn)
+		})
+		if err != nil {
+			return err
 		}
-		for region, name := range regionNames {
-			least := l.leastRead(slices.Index(regionOf, region), 0)
+		for region, name := range threeRegions.Places() {
+			least := micros(threeRegions.Read(threeRegions.Voters[0], name, ""))
 			t.add("Writes", fmt.Sprint(writes, " %"))
 			t.add("From", name)
 			t.add("Least", setting(least))
@@ -105,8 +77,8 @@ func (c *cluster) connectRegions(ctx context.Context) (clients []store.Store, er
 	if err != nil {
 		return nil, err
 	}
-	for region := range regionNames {
-		s, err := c.connectOnly(slices.Index(regionOf, region))
+	for _, region := range threeRegions.Places() {
+		s, err := c.connectOnly(slices.Index(threeRegions.Voters, region))
 		if err == nil {
 			err = await(ctx, 20*time.Millisecond, func(ctx context.Context) error { return s.Get(ctx, store.Key(0)) })
 		}

@@ -74,11 +74,10 @@ func ip(i int) net.IP { return net.IPv4(198, 18, 0, byte(i+1)).To4() }
 type site struct {
 	work chan func()
 	tun  int // the packets to and from other sites
-	disk int // the syncs of the site's processes, or -1 if they are not held
 }
 
-func newSite(i int, holdSyncs bool, mtu int) (*site, error) {
-	s := &site{work: make(chan func()), tun: -1, disk: -1}
+func newSite(i, mtu int) (*site, error) {
+	s := &site{work: make(chan func()), tun: -1}
 	go func() {
 		runtime.LockOSThread() // for good, so that the thread ends with the goroutine
 		for f := range s.work {
@@ -92,10 +91,7 @@ func newSite(i int, holdSyncs bool, mtu int) (*site, error) {
 		if s.tun, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0); err != nil {
 			return fmt.Errorf("open /dev/net/tun: %w", err)
 		}
-		if err = configure(s.tun, ip(i), mtu); err == nil && holdSyncs {
-			s.disk, err = interceptSyncs()
-		}
-		return err
+		return configure(s.tun, ip(i), mtu)
 	})
 	if err != nil {
 		s.close()
@@ -148,9 +144,7 @@ func (s *site) dial(ctx context.Context, addr string) (c net.Conn, err error) {
 
 func (s *site) close() {
 	close(s.work)
-	for _, fd := range []int{s.tun, s.disk} {
-		if fd >= 0 {
-			_ = unix.Close(fd)
-		}
+	if s.tun >= 0 {
+		_ = unix.Close(s.tun)
 	}
 }

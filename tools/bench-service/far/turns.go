@@ -7,24 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
-
-// A player is a client of a cluster that takes turns with others.
-type player struct {
-	*cluster
-	title  string
-	client *store.Store
-}
-
-// besideLeaders returns a player for each cluster.
-func besideLeaders(all []*cluster) (players []player) {
-	for _, c := range all {
-		players = append(players, player{c, c.name, &c.store})
-	}
-	return players
-}
 
 // loadsOr returns the reads or the writes among -loads. Without that flag it returns the part's own.
 func (b *bench) loadsOr(own ...load) []load {
@@ -37,47 +20,50 @@ func (b *bench) loadsOr(own ...load) []load {
 // crowdMax is the largest number of clients that look for the most that a system can take.
 const crowdMax = 4096
 
-// compare measures the players under a load, in alternating order: A B B A.
-func (b *bench) compare(ctx context.Context, players []player, l load, rtt time.Duration) ([]figures, error) {
+// takeTurns plays the rounds of all clusters in alternating order: A B B A.
+func (b *bench) takeTurns(all []*cluster, play func(i int, c *cluster) error) error {
+	for round := range b.rounds {
+		for i := range all {
+			if round%2 == 1 {
+				i = len(all) - 1 - i
+			}
+			err := play(i, all[i])
+			if err != nil {
+				return fmt.Errorf("%s: %w", all[i].name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// compare measures the clusters under a load, from beside their leaders.
+func (b *bench) compare(ctx context.Context, all []*cluster, l load, rtt time.Duration) ([]figures, error) {
 	unmeasured := 50*time.Millisecond + 2*rtt
-	loads, out := make([]load, len(players)), make([]figures, len(players))
-	for i, p := range players {
+	loads, out := make([]load, len(all)), make([]figures, len(all))
+	for i, c := range all {
 		if loads[i] = l; l.percent == 0 {
 			continue
 		}
 		var most figures
 		crowd := load{read: l.read, clients: min(crowdMax, 512+64*int(rtt.Milliseconds()))}
-		if err := p.play(ctx, &most, crowd, 2*unmeasured, b.turn); err != nil {
-			return nil, err
+		if err := c.play(ctx, &most, crowd, 2*unmeasured, b.turn); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.name, err)
 		}
 		out[i].rate = max(1, int(most.perSecond())*l.percent/100)
 		loads[i] = load{read: l.read, rate: out[i].rate}
 	}
-	for round := range b.rounds {
-		for i := range players {
-			if round%2 == 1 {
-				i = len(players) - 1 - i
-			}
-			if err := players[i].play(ctx, &out[i], loads[i], unmeasured, b.turn); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return out, nil
+	return out, b.takeTurns(all, func(i int, c *cluster) error { return c.play(ctx, &out[i], loads[i], unmeasured, b.turn) })
 }
 
 // play runs one turn, and notes whether the leader has changed.
-func (p player) play(ctx context.Context, f *figures, l load, unmeasured, length time.Duration) error {
-	term := p.term
-	err := f.turn(ctx, *p.client, l, unmeasured, length)
+func (c *cluster) play(ctx context.Context, f *figures, l load, unmeasured, length time.Duration) error {
+	term := c.term
+	err := f.turn(ctx, c.store, l, unmeasured, length)
 	if err == nil {
-		err = p.settle(ctx)
+		err = c.settle(ctx)
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", p.title, err)
-	}
-	if p.term != term {
+	if c.term != term {
 		f.newLeaders++
 	}
-	return nil
+	return err
 }
