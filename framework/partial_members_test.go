@@ -291,7 +291,7 @@ func TestMemberThatHasMissedAChangeIsRecoveredAlone_extended(t *testing.T) {
 	})
 }
 
-func TestJoinerThatCannotRunTheMachineIsReported_extended(t *testing.T) {
+func TestJoinerThatCannotRunTheMachineIsReported_long(t *testing.T) {
 	broken := func(c *NodeConfig) {
 		if c.Name == "n5" {
 			c.Machines = func(string, string) (fsm.Factory, error) {
