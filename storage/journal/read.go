@@ -54,13 +54,17 @@ func (j *Journal) Fill(es []vsr.Entry) (n int, err error) {
 
 // FillRun is one step of [Journal.Fill]. It reads the first entry, which must lack its
 // body. With the same disk read, it also gets the entries after it that are close by on disk.
+// It fills at least one entry, or returns an error.
 func (j *Journal) FillRun(es []vsr.Entry) (n int, err error) {
-	if n, err = j.fillRun(es); err != nil {
-		return n, fmt.Errorf("journal: read op %d: %w", es[n].Op, err)
+	for n == 0 {
+		if n, err = j.fillRun(es); err != nil {
+			return n, fmt.Errorf("journal: read op %d: %w", es[n].Op, err)
+		}
 	}
 	return n, nil
 }
 
+// fillRun returns 0 and no error if it has found a damaged record, and the entry has another record.
 func (j *Journal) fillRun(es []vsr.Entry) (n int, err error) {
 	j.mu.Lock()
 	if j.closed {

@@ -87,6 +87,26 @@ func TestReadVerifiesTheWholeRecord(t *testing.T) {
 	}
 }
 
+func TestDamagedRecordIsReadFromItsOtherCopy(t *testing.T) {
+	inBubble(t, func(t *testing.T, o *owner, fs *memfs.FS) {
+		ws := newChain().run(1, 100)
+		o.store(ws...)
+		o.store(ws...) // a repair
+		hasFailed := false
+		fs.Hook(func(op memfs.Op) error {
+			if op.Kind != memfs.Read || hasFailed {
+				return nil
+			}
+			hasFailed = true
+			return syscall.EIO
+		})
+		es := withoutBodies(ws...)
+		if n, err := o.j.FillRun(es); n != 1 || err != nil || !bytes.Equal(es[0].Body, ws[0].Entry.Body) || !hasFailed {
+			t.Errorf("read %d entries, with the body %q: %v", n, es[0].Body, err)
+		}
+	})
+}
+
 // A disk that loses a write can leave an entry of an earlier view at the same place.
 func TestReadRefusesAnotherIntactEntry(t *testing.T) {
 	w := write(t, 10, 1).locate()
