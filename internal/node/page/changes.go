@@ -58,11 +58,19 @@ func changeOf(reports map[engine.NodeID]service.Leadership) change {
 	return c
 }
 
+// electionMax is the longest time between a leader's stepping down and its successor, if a quorum is connected.
+const electionMax = time.Second
+
 // pause returns for how long the group took no commands, or 0 if no replica has measured that. A replica's gap
 // includes the time for which it was cut off itself, so it is only an upper bound.
 func (c *change) pause() (least time.Duration) {
-	if old := c.reports[c.Before]; old.Why != "" && old.Gap > 0 {
+	old := c.reports[c.Before]
+	if old.Why != "" && old.Gap > 0 {
 		return old.Gap
+	}
+	// If the group had no quorum, only its leader knows since when: the followers were lost at different times.
+	if vacant := old.Gap - max(0, old.At.Sub(c.At)); vacant > electionMax {
+		return vacant
 	}
 	own := c.reports[c.Leader].Gap
 	if c.Handed || c.Before == c.Leader && own == 0 {

@@ -89,7 +89,7 @@ func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axi
 	}
 	if g.statusAt.IsZero() {
 		out.Leader, out.Old = s.Leader, v.Old
-	} else if g.status.Leader != "" {
+	} else if g.status.Leader != "" && !isLeaderLost(&g.status) {
 		out.Leader = v.name(g.status.Leader)
 	}
 	if g.status.Term != 0 {

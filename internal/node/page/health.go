@@ -18,3 +18,10 @@ func problemsOfNodes(s *service.GroupStatus, all []service.Problem) (out []servi
 }
 
 func isForming(p service.Problem) bool { return p.Name == health.Forming }
+
+func isUnready(h *service.GroupHealth) bool { return h.Voters > 0 && !h.Serves }
+
+// isLeaderLost reports whether the status comes from a follower that has not yet noticed the loss of its leader.
+func isLeaderLost(s *service.GroupStatus) bool {
+	return isUnready(&s.Health) && slices.ContainsFunc(s.Replicas, func(r service.ReplicaStatus) bool { return r.Node == s.Leader && !r.Reachable })
+}

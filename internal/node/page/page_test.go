@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -207,7 +208,7 @@ func TestPageContent(t *testing.T) {
 			func(p *planted) {
 				p.groups[0].Switch = &service.Switch{To: service.Era{Number: 1, ID: 1}, Settings: p.groups[0].EngineSettings(), Joins: "d", Members: p.groups[0].Membership.Members}
 			},
-			[]string{"the group changes its members: 0 of 3 members have started the new era"}, []string{"→", "switch", "new engine"},
+			[]string{"the group changes its members: the old members still serve, and 0 of the 3 new ones are ready"}, []string{"→", "switch", "new engine"},
 		},
 		"no groups": {
 			func(p *planted) { p.groups, p.err = nil, errors.New("the catalogue is not there") },
@@ -260,7 +261,7 @@ func TestNoTextChangesTheDirectionOfWriting(t *testing.T) {
 }
 
 func TestPauseIsTheGroupsAndNotAReplicas(t *testing.T) {
-	const cut, real = 51 * time.Second, 200 * time.Millisecond
+	const cut, outage, real = 51 * time.Second, 7 * time.Second, 200 * time.Millisecond
 	type gaps = map[engine.NodeID]time.Duration
 	for name, c := range map[string]struct {
 		before engine.NodeID // the new leader is a
@@ -271,6 +272,8 @@ func TestPauseIsTheGroupsAndNotAReplicas(t *testing.T) {
 		"a follower was cut off":          {"b", "", gaps{"a": real, "c": cut}, real},
 		"the new leader was cut off":      {"b", "", gaps{"a": cut, "c": real}, real},
 		"the old leader was paused":       {"b", "", gaps{"a": real, "b": time.Millisecond}, real},
+		"the quorum was lost":             {"b", "", gaps{"a": cut, "b": outage, "c": real}, outage},
+		"the same leader after an outage": {"a", "", gaps{"a": outage, "c": cut}, outage},
 		"a handover":                      {"b", "asked", gaps{"a": 0, "b": real, "c": cut}, real},
 		"a handover by a node that stops": {"b", "asked", gaps{"a": 0, "c": cut}, 0},
 		"a switch":                        {"a", "switch", gaps{"a": real, "c": cut}, real},
@@ -286,6 +289,38 @@ func TestPauseIsTheGroupsAndNotAReplicas(t *testing.T) {
 		}
 		if got := mergeChanges(mergeChanges(nil, replicas[:1]), replicas[1:]); len(got) != 1 || got[0].Gap != c.want {
 			t.Errorf("%s: %+v, expected %s", name, got, c.want)
+		}
+	}
+}
+
+func TestPauseIsNotTheTimeOfALeaderThatWasCutOff(t *testing.T) {
+	const cut, real = 51 * time.Second, 200 * time.Millisecond
+	at := time.Unix(1000, 0)
+	c := changeOf(map[engine.NodeID]service.Leadership{
+		"a": {Leader: "a", Before: "b", At: at, Gap: real},
+		"b": {Leader: "a", Before: "b", At: at.Add(cut), Gap: cut},
+	})
+	if c.Gap != real {
+		t.Errorf("the pause is %s, expected %s", c.Gap, real)
+	}
+}
+
+func TestGroupThatTakesNoCommandsIsNotWell(t *testing.T) {
+	src := cluster("orders", "raft")
+	g := &src.groups[0]
+	g.Health = service.GroupHealth{Voters: 3}
+	for i := range g.Replicas {
+		g.Replicas[i].Reachable = g.Replicas[i].Node != g.Leader
+	}
+	p := New(Config{Source: src})
+	defer p.Close()
+	for _, target := range []string{"/", "/?group=orders"} {
+		w := httptest.NewRecorder()
+		if err := p.Whole(w, httptest.NewRequest(http.MethodGet, target, nil)); err != nil {
+			t.Fatal(err)
+		}
+		if got := text(w.Body.String()); strings.Contains(got, "All is well") || strings.Contains(got, "Led by") || !strings.Contains(got, "Not ready") {
+			t.Errorf("%s shows: %s", target, got)
 		}
 	}
 }
@@ -442,6 +477,19 @@ func TestRateOverAFailover(t *testing.T) {
 	g.addNumber(began.Add(31*time.Second), 1_800_000_000_000_000)
 	if len(rates(g.numbers)) != 0 {
 		t.Errorf("the jump after a restore counts as commands: %v", g.numbers)
+	}
+}
+
+func TestReplayIsNotThroughput(t *testing.T) {
+	began := time.Unix(1000, 0)
+	g := &groupState{}
+	g.addNumber(began, 50_000)
+	g.status.Health = service.GroupHealth{Voters: 3, Working: 1}
+	for i, number := range []uint64{0, 30_000, 50_000} {
+		g.addNumber(began.Add(2*lowerNumberMax+time.Duration(i)*time.Second), number)
+	}
+	if rs := rates(g.numbers); len(rs) != 3 || slices.ContainsFunc(rs, func(r rateAt) bool { return r.value != 0 }) {
+		t.Errorf("the rates are %v", rs)
 	}
 }
 

@@ -43,7 +43,7 @@ type groupState struct {
 	// replicas holds the last status of each replica, even if the replica is unreachable now.
 	replicas  map[engine.NodeID]replicaState
 	numbers   []numberAt
-	grewAt    time.Time // when the newest value in "numbers" last increased
+	trustedAt time.Time // when the newest value in "numbers" was last reached, or the group last took no commands
 	sampled   bool      // numbers come from Config.NumbersOf, not from status
 	latencies []latencyAt
 	changes   []change
@@ -196,7 +196,7 @@ func (k *clusterState) updateNodes(nodes []service.NodeInfo, err error) {
 	}
 }
 
-// lowerNumberMax is how long a group's highest command number may be lower than before.
+// lowerNumberMax is how long the highest command number of a group that serves may be lower than before.
 // After that time the page assumes that the group has a new history.
 const lowerNumberMax = 10 * time.Second
 
@@ -207,17 +207,19 @@ const rateMax = 10_000_000
 // addNumber adds a sample and removes old samples. It keeps one sample that is older than
 // the chart's time span, so that the line starts at the chart's left edge.
 func (g *groupState) addNumber(now time.Time, number uint64) {
-	if n := len(g.numbers); n > 0 && number <= g.numbers[n-1].number {
+	if g.err != nil || isUnready(&g.status.Health) {
+		g.trustedAt = now
+	}
+	if n := len(g.numbers); n > 0 && number < g.numbers[n-1].number {
 		// The number may be lower for a moment, while the most advanced replicas are
-		// unreachable. If it stays lower, the group has a new history, for example after a
-		// restore.
-		if number < g.numbers[n-1].number && now.Sub(g.grewAt) > lowerNumberMax {
-			g.numbers, g.grewAt = nil, now
+		// unreachable or replay their logs. If it stays lower, the group has a new history.
+		if now.Sub(g.trustedAt) > lowerNumberMax {
+			g.numbers, g.trustedAt = nil, now
 		} else {
 			number = g.numbers[n-1].number
 		}
 	} else {
-		g.grewAt = now
+		g.trustedAt = now
 		if n > 0 && float64(number-g.numbers[n-1].number) > rateMax*now.Sub(g.numbers[n-1].at).Seconds() {
 			g.numbers = nil
 		}

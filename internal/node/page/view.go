@@ -60,6 +60,7 @@ type view struct {
 	Alert        string
 	Group        string // on the page of a group
 	Absent       bool   // there is no such group
+	IsUnready    bool   // a group takes no commands, which is no problem yet while it starts
 	Facts        string
 	Count        int    // of the problems that are more than notes
 	Tone         string // of the worst of them
@@ -110,7 +111,7 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 		if surveyed := &charted[0].Health; surveyed.Working == h.Working { // only the cluster's survey sees expired certificates
 			h.Survives = min(h.Survives, surveyed.Survives)
 		}
-		v.Facts, v.Members = groupFacts(&h), v.memberView(groups[0])
+		v.Facts, v.Members, v.IsUnready = groupFacts(&h), v.memberView(groups[0]), isUnready(&h)
 		v.Consumers = consumerViews(groups[0].status.Consumers())
 		problems = slices.Concat(problems, asOf(v.Groups[0].Old, h.Problems), problemsOfNodes(&groups[0].status, ofCluster))
 		v.Old = v.Groups[0].Old
@@ -131,7 +132,9 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 func (v *view) front(k *clusterState, q query, listed bool) {
 	reachable := 0
 	for i := range k.health.Groups {
-		if g := &k.health.Groups[i]; g.Name == service.SystemGroup {
+		g := &k.health.Groups[i]
+		v.IsUnready = v.IsUnready || isUnready(&g.Health)
+		if g.Name == service.SystemGroup {
 			row := v.row(g, k.rates)
 			v.System = &row
 		}
@@ -155,7 +158,7 @@ func groupFacts(h *service.GroupHealth) string {
 	switch {
 	case h.Voters == 0:
 		return ""
-	case !h.Serves:
+	case isUnready(h):
 		return fmt.Sprintf("%d of %s working, takes no commands", h.Working, english.Plural(h.Voters, "voter", ""))
 	}
 	return fmt.Sprintf("%d of %s healthy, failure tolerance %d", h.Working, english.Plural(h.Voters, "voter", ""), h.Survives)
