@@ -290,7 +290,7 @@ func (j judge) otherProfiles(engine string) string {
 		if places := j.placesFor(engine, s.readPercent); len(places) > 0 {
 			verdict = bestPlace(places)
 		}
-		sentences = append(sentences, "For "+s.phrase()+", "+verdict+".")
+		sentences = append(sentences, "For "+s.phrase()+" on "+engine+", "+verdict+".")
 	}
 	return strings.Join(sentences, " ")
 }
@@ -401,7 +401,7 @@ func (j judge) betterLeader(site string) []string {
 	if worstUS < differenceMin*bestUS {
 		return nil
 	}
-	return []string{fmt.Sprintf("Without %s, an election chose %s, where the distances allow %s for your mix. In %s they allow %s.",
+	return []string{fmt.Sprintf("Without %s, the worst place that an election chose was %s, where the distances allow %s for your mix. In %s they allow %s.",
 		site, worst, figure.Micros(worstUS), best, figure.Micros(bestUS))}
 }
 

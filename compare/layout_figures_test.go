@@ -47,7 +47,7 @@ func TestLeadersPlaceDependsOnTheMix(t *testing.T) {
 	f := threeRegions("east=1 west=1 eu=1")
 	f.measure("a", false)
 	f.expectInTable(t,
-		"For a write-heavy service (10 % reads), the leader is best in eu. For a read-heavy service (90 % reads), the leader is best in east.",
+		"For a write-heavy service (10 % reads) on a, the leader is best in eu. For a read-heavy service (90 % reads) on a, the leader is best in east.",
 		"leader in east a 121 ms 100 ms best place: 80 ms", "exceed the least possible by at most 1.0 ms on a.")
 }
 
@@ -101,7 +101,7 @@ func during(leader string, ms float64) FaultRound {
 func TestLatencyWhileASiteIsDown(t *testing.T) {
 	f := threeRegions("east=1 west=1 eu=1")
 	f.outage("a", "lose-site east").Rounds = []FaultRound{during("eu", 170), during("west", 260), during("eu", 170)}
-	f.expectInTable(t, "without east a 10 ms west (1 of 3) 260 ms 255 ms", "eu (2 of 3) 170 ms 165 ms", "Without east, an election chose west")
+	f.expectInTable(t, "without east a 10 ms west (1 of 3) 260 ms 255 ms", "eu (2 of 3) 170 ms 165 ms", "Without east, the worst place that an election chose was west")
 }
 
 func TestSlowFollowerCountsByLatency(t *testing.T) {

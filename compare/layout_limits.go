@@ -189,7 +189,7 @@ func (j judge) voterCounts() (Finding, bool) {
 	own := w.choiceOf(w.Layout.topology())
 	shown := []choice{three, five}
 	out := Finding{Topic: Voters, Text: w.threeOrFive(three, five)}
-	note := "Choose 5 voters (" + five.where() + ") to survive the loss of any 2 nodes, such as a failure during maintenance."
+	note := "If the group must survive the loss of any 2 nodes, such as a failure during maintenance, choose 5 voters (" + five.where() + ")."
 	if differenceMin*five.followerDownUS < three.followerDownUS {
 		note += fmt.Sprintf(" While one follower is down, they also allow %s instead of %s for your mix.", figure.Micros(five.followerDownUS), figure.Micros(three.followerDownUS))
 	}

@@ -131,9 +131,9 @@ func (l *layoutFlags) parseClients() (map[string]percent, error) {
 		name, text, hasShare := strings.Cut(word, "=")
 		var share percent
 		if hasShare && (share.Set(text) != nil || !(share > 0)) {
-			return nil, usagef("--client-sites %q: expected a name, perhaps with a share above 0 and its sign, such as east=70%%", word)
+			return nil, usagef("--client-sites %q: expected a name, perhaps with a percentage above 0, such as east=70%%", word)
 		}
-		if before, isNamed := shares[name]; isNamed && before != share {
+		if before, isNamed := shares[name]; isNamed && (before > 0 || share > 0) {
 			return nil, usagef("--client-sites gives %s two shares", name)
 		}
 		shares[name] = share
