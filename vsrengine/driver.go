@@ -127,7 +127,8 @@ func (e *replica) step(a *arrival) {
 	if a.message.From == e.where.Primary && onlyFromPrimary(a.message.Kind) {
 		e.primaryContact = e.now
 	}
-	if a.message.Kind == vsr.HandOver { // another message may have begun that view change here already
+	// Another message may have begun that view change here already. A primary that was never heard has only restarted.
+	if a.message.Kind == vsr.HandOver && !e.primaryContact.IsZero() {
 		e.handedOver = max(e.handedOver, a.message.Target)
 	}
 	if a.message.Kind == vsr.StartView && e.where.Phase == vsr.Retired && a.message.Members != nil {

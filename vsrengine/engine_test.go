@@ -93,6 +93,25 @@ func TestStatusTellsWhetherLeadershipWasTransferred(t *testing.T) {
 	})
 }
 
+// TestRestartIsNoHandOver: a primary that restarts leaves its view by the same message as in a transfer.
+func TestRestartIsNoHandOver(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l := c.Leader()
+		l.Write("a")
+		all := append(c.Others(l), l)
+		for _, n := range all {
+			n.crash()
+		}
+		for _, n := range all {
+			n.Start()
+		}
+		if c.Leader().E.Status().Handed {
+			t.Error("a leader whose predecessor crashed reports a hand-over")
+		}
+	})
+}
+
 // TestFollowerReadsRefused: only the leader answers reads.
 func TestFollowerReadsRefused(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
