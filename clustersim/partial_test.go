@@ -53,16 +53,20 @@ func TestStepsThatAPartialEngineLacksExist(t *testing.T) {
 // The planted fault lets the nodes run a whole engine, which the simulator takes for a partial one.
 func TestUnrefusedCommandIsFound_extended(t *testing.T) {
 	skipUnderRace(t)
-	whole := world.Kind{Kind: plan.Kind{Name: "a whole engine"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
-		d := w.Drivers["partial"]
-		d.New = raftengine.New
-		w.Drivers["partial"] = d
-	}}
-	steps := []plan.Step{{Kind: whole.Name, At: plan.BeforeStart}}
-	for i := range 8 {
-		steps = append(steps, plan.Step{Kind: partial.AskKind, At: time.Duration(i) * 300 * time.Millisecond, For: 2 * time.Second, Seed: uint64(i)})
+	e := partialEngine(engine.Features{NoTransfer: true})
+	declare := func(name string, f engine.Features) world.Kind {
+		return world.Kind{Kind: plan.Kind{Name: name}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			d := w.Drivers["partial"]
+			d.New, d.Features = raftengine.New, f
+			w.Drivers["partial"] = d
+		}}
 	}
-	hunt.Expect(t, simulator([]Engine{partialEngine(engine.Features{NoTransfer: true})}, whole), smallPlan("partial", steps...), partial.Refused)
+	whole, mistaken := declare("a whole engine", raftengine.Driver().Features), declare("taken for a partial one", e.Driver.Features)
+	steps := []plan.Step{{Kind: whole.Name, At: plan.BeforeStart}, {Kind: mistaken.Name}}
+	for i := range 8 {
+		steps = append(steps, plan.Step{Kind: partial.AskKind, At: time.Duration(i+1) * 300 * time.Millisecond, For: 2 * time.Second, Seed: uint64(i)})
+	}
+	hunt.Expect(t, simulator([]Engine{e}, whole, mistaken), smallPlan("partial", steps...), partial.Refused)
 }
 
 // The planted fault takes a replica back to the moment of its creation, and nothing else on its node.
