@@ -57,7 +57,10 @@ lint-tools: ## the same for the modules under tools/, which need many others
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
 TESTS = test test-extended test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
-lint lint-tools vuln simulate endurance applications $(TESTS): export CGO_ENABLED = 0
+# With -trimpath, all clones share the build cache, and so do the programs that a deploy builds.
+COMPILING = lint lint-tools vuln simulate endurance applications $(TESTS)
+$(COMPILING): export CGO_ENABLED = 0
+$(COMPILING): export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath)
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
 # the go command are in memory, if programs can run from there and 8 GB are free.

@@ -300,7 +300,7 @@ func TestDeployInTypeScript_long_typescript(t *testing.T) {
 	})
 }
 
-// A deploy builds with -trimpath, so it shares no compiled package with the tests. This project imports almost none.
+// A deploy builds with -trimpath, so it may share no compiled package with the tests. This project imports almost none.
 // It runs a program of the test instead, which works because the shim of a version manager turns the confinement off.
 func TestDevNeedsNoKey_extended(t *testing.T) {
 	t.Parallel()

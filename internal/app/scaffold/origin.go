@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -31,7 +29,7 @@ type origin struct {
 }
 
 // originOf chooses the first available of these: the requested checkout; the published version that this program was
-// installed from, or that of its release; an archive of the source in this program; the checkout that it was built from.
+// installed from, or that of its release; an archive of the source in this program.
 // A project with a checkout builds on one computer only.
 func originOf(o Options) (origin, error) {
 	if o.Source != "" {
@@ -42,13 +40,7 @@ func originOf(o Options) (origin, error) {
 			return found, nil
 		}
 	}
-	if o.Module != nil {
-		return carried(o.Module)
-	}
-	if dir := ownCheckout(); dir != "" {
-		return checkout(dir)
-	}
-	return origin{}, errors.New("found neither a published version of Diarchy nor the checkout that this program was built from: name a checkout with --source DIR")
+	return carried(o.Module)
 }
 
 // builtFrom returns the version of Diarchy that the go command recorded in this
@@ -125,17 +117,6 @@ func givenCheckout(dir string) (origin, error) {
 		return origin{}, fmt.Errorf("%s is not a checkout of Diarchy: its go.mod must begin with 'module %s'", dir, diarchy)
 	}
 	return checkout(dir)
-}
-
-// ownCheckout returns the checkout that this program was built from, "" if it is
-// unknown or no longer there.
-func ownCheckout() string {
-	_, file, _, _ := runtime.Caller(0)
-	dir := filepath.Join(filepath.Dir(file), "..", "..", "..")
-	if !filepath.IsAbs(dir) || !isDiarchy(dir) {
-		return ""
-	}
-	return dir
 }
 
 func isDiarchy(dir string) bool {

@@ -28,7 +28,7 @@ func TestNewProject_extended(t *testing.T) {
 func TestNewProjectPassesVet_long(t *testing.T) { runGo(t, newProject(t), "vet", "./...") }
 
 func newProject(t *testing.T) string {
-	dir, err := New(Options{Name: "my-orders", Dir: filepath.Join(t.TempDir(), "a 'b' (c)")})
+	dir, err := New(Options{Name: "my-orders", Dir: filepath.Join(t.TempDir(), "a 'b' (c)"), Source: "../../.."})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func runGo(t *testing.T, dir string, args ...string) string {
 	}
 	cmd := exec.Command("go", args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOPROXY=off", "GOFLAGS=", "GOWORK=")
+	cmd.Env = append(os.Environ(), "GOPROXY=off", "GOFLAGS=-trimpath", "GOWORK=")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("go %v: %v\n%s", args, err, out)
@@ -177,6 +177,7 @@ func TestErrorsLeaveNothingBehind(t *testing.T) {
 		{Options{Name: "orders", Dir: file}, "not a directory"},
 		{Options{Name: "orders", Dir: fresh, Source: full}, "not a checkout of Diarchy"},
 	} {
+		c.o.Module = diarchysource.Source
 		if _, err := New(c.o); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%+v: %v, expected %q", c.o, err, c.want)
 		}
@@ -185,7 +186,7 @@ func TestErrorsLeaveNothingBehind(t *testing.T) {
 		}
 	}
 	t.Setenv("PATH", dir)
-	if _, err := New(Options{Name: "orders", Dir: fresh}); err == nil || !strings.Contains(err.Error(), "no go command on the PATH") {
+	if _, err := New(Options{Name: "orders", Dir: fresh, Module: diarchysource.Source}); err == nil || !strings.Contains(err.Error(), "no go command on the PATH") {
 		t.Errorf("without Go: %v", err)
 	}
 }
