@@ -5,7 +5,8 @@ package docs
 
 import "embed"
 
-// Pages has the manual's pages as Markdown, by their paths below this directory.
+// Pages has the users' pages as Markdown, by their paths below this directory. It lacks internals, which is for contributors.
 //
-//go:embed *.md */*.md internals/adr/*.md
+//go:embed README.md getting-started/*.md concepts/*.md developing/*.md engines/*.md operating/*.md runbooks/*.md
+//go:embed reference/*.md performance/*.md
 var Pages embed.FS

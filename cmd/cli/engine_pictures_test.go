@@ -39,7 +39,7 @@ func contentOf(t *testing.T, path string) string {
 
 func TestManualHasThePictureOfItsSimulation(t *testing.T) {
 	t.Parallel()
-	const kept = "../../docs/internals/sim.svg"
+	const kept = "../../docs/engines/pictures/sim.svg"
 	drawn := filepath.Join(t.TempDir(), "sim.svg")
 	runFromEnginesPage(t, "--svg", drawn)
 	if contentOf(t, drawn) != contentOf(t, kept) {

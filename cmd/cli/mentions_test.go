@@ -4,6 +4,7 @@ package cli
 
 import (
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -56,8 +57,16 @@ func TestManualNamesOnlyExistingCommandsAndFlags(t *testing.T) {
 			t.Errorf("%q is accepted", wrong)
 		}
 	}
-	for _, page := range append(manual.Pages(), "../README") {
-		text := manualPage(t, page)
+	pages := []string{"../../README.md"}
+	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
+		found, err := filepath.Glob("../../docs/" + pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pages = append(pages, found...)
+	}
+	for _, page := range pages {
+		text := readAll(t, page)
 		for _, m := range slices.Concat(mentioned.FindAllStringSubmatch(text, -1), mentionedBriefly.FindAllStringSubmatch(text, -1)) {
 			count++
 			if err := checkMention(root, m[1]); err != nil && !notACommand.MatchString(m[1]) {

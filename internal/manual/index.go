@@ -134,7 +134,7 @@ func Search(query string) (names []string) {
 		}
 	}
 	for _, page := range Pages() {
-		if strings.Contains(page, "/") { // the others only say where a page has moved
+		if strings.Contains(page, "/") { // not the table of contents
 			title, _, _ := strings.Cut(source(page), "\n")
 			consider(page, title)
 		}

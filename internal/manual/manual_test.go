@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -54,6 +55,35 @@ func TestEveryNameIsExplained(t *testing.T) {
 				t.Errorf("%s lists %s, which is not an error code", runbooksPage, code)
 			}
 		}
+	}
+}
+
+func TestOnlyThePagesForUsersAreEmbedded(t *testing.T) {
+	files, err := fs.Glob(os.DirFS("../../docs"), "*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"README"}
+	for _, file := range files {
+		if !strings.HasPrefix(file, "internals/") {
+			want = append(want, strings.TrimSuffix(file, ".md"))
+		}
+	}
+	slices.Sort(want)
+	got := slices.Sorted(slices.Values(Pages()))
+	if !slices.Equal(got, want) {
+		t.Errorf("docs/docs.go embeds\n%q\nbut the pages for users are\n%q", got, want)
+	}
+}
+
+func TestLinkToAPageForContributorsShowsItsPath(t *testing.T) {
+	const path = "docs/internals/architecture.md"
+	text, page := Lookup("README").Text(80), string(HTML("README"))
+	if !strings.Contains(text, "] "+path+"\n") {
+		t.Errorf("no footnote is %s:\n%s", path, text)
+	}
+	if !strings.Contains(page, "("+path+")") || strings.Contains(page, "explain=internals") {
+		t.Errorf("%s is not plain text:\n%s", path, page)
 	}
 }
 

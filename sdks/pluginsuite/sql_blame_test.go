@@ -20,7 +20,7 @@ var badArguments = map[string]syscall.Errno{
 }
 
 func TestTheManualHasTheRule(t *testing.T) {
-	manual := readFile(t, "../../docs/internals/crash-handling.md")
+	manual := readFile(t, "../../docs/developing/crashes.md")
 	for name := range badArguments {
 		if !strings.Contains(manual, "`"+name+"`") {
 			t.Errorf("it lacks %s", name)
@@ -28,7 +28,7 @@ func TestTheManualHasTheRule(t *testing.T) {
 	}
 }
 
-// knowsWhoseFaultItIs checks the rule of docs/internals/crash-handling.md. Machines in memory use the same code.
+// knowsWhoseFaultItIs checks the rule of docs/developing/crashes.md. Machines in memory use the same code.
 func knowsWhoseFaultItIs(t *testing.T, path probeProgram) {
 	p := path.start(t, nil)
 	const write = "insert into t values (1, 1)"

@@ -122,7 +122,7 @@ func (r *Replica) RecoveryWitness() engine.NodeID {
 }
 
 func leftBehindText(witness string) string {
-	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/internals/recovery.md)", witness)
+	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see docs/reference/recovery.md#former-members-return)", witness)
 }
 
 // StuckFollowers returns, on a leader, the followers that make no progress, each with the reason. Do not modify the map.

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// docs/internals/sql-format.md describes the library's tables.
+// docs/reference/sql-format.md describes the library's tables.
 const (
 	timersTable     = "diarchy_timers"
 	callsTable      = "diarchy_calls"

@@ -41,7 +41,7 @@ func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
 // ErrOutOfMemory accompanies fsm.ErrLost if the host has killed a plugin to keep the node within its memory limit.
 var ErrOutOfMemory = errors.New("out of memory")
 
-// CauseOf judges the value of a panic, by the rule that all languages share (docs/internals/crash-handling.md). Only
+// CauseOf judges the value of a panic, by the rule that all languages share (docs/developing/crashes.md). Only
 // fsm.ByException is the command's own.
 func CauseOf(p any) fsm.CrashCause {
 	switch err, _ := p.(error); {

@@ -33,7 +33,7 @@ var unshown = map[string]int{
 	"framework/nodetest":           0,
 	"framework/programs":           26,
 	"framework/service":            245,
-	"fsm":                          44,
+	"fsm":                          43,
 	"fsm/fsmtest":                  8,
 	"fsm/kv":                       60,
 	"fsm/sqlite":                   0,

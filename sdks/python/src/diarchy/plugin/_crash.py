@@ -1,4 +1,4 @@
-"""Says whose fault an exception is, by the rule that all languages share (docs/internals/crash-handling.md)."""
+"""Says whose fault an exception is, by the rule that all languages share (docs/developing/crashes.md)."""
 
 import errno
 import sys

@@ -1,6 +1,6 @@
 """Machines whose state is a SQLite database. docs/developing/sql.md is the manual.
 
-docs/internals/sql-format.md has what all languages share.
+docs/reference/sql-format.md has what all languages share.
 
 Read machine.py first, and then runner.py. Nothing imports this package until a program names SqlMachine.
 

@@ -1,4 +1,4 @@
-"""The snapshot: one JSON document with a row on each line, written and read as a stream. See docs/internals/sql-format.md."""
+"""The snapshot: one JSON document with a row on each line, written and read as a stream. See docs/reference/sql-format.md."""
 
 import base64
 import json
