@@ -1,13 +1,14 @@
 """Long collections are written in parts, and some after their capture. Their bytes are those of a state written at once."""
 
 import enum
+import io
 import json
 import threading
 import tracemalloc
 import unittest
 from collections import deque
 from dataclasses import dataclass, field, make_dataclass
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
 from types import SimpleNamespace
 from typing import Any, NamedTuple, TypedDict
@@ -19,6 +20,7 @@ from diarchy.plugin._runner import Runner
 from diarchy.plugin._service import Service
 
 LONG = 2 * PART_LENGTH + 1
+EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class Colour(enum.Enum):
@@ -48,6 +50,11 @@ class Basket:
     counts: list[int]
 
 
+@dataclass(frozen=True, kw_only=True)
+class Named:
+    price: float
+
+
 class Pair(NamedTuple):
     order: Order
     price: Decimal
@@ -55,6 +62,11 @@ class Pair(NamedTuple):
 
 class Row(TypedDict):
     count: int
+
+
+class Zone(tzinfo):
+    def utcoffset(self, _):
+        return timedelta(0)
 
 
 def holding(hint, value):
@@ -73,6 +85,9 @@ def stock(i):
 # A type of elements, how to make one, and how to change one.
 ELEMENTS = [
     (Stock, stock, None),
+    (Stock | None, lambda i: Stock(i, EPOCH if i % 3 else None) if i % 5 else None, None),
+    (datetime, lambda i: datetime.min.replace(tzinfo=UTC) + timedelta(i * 4001, i * 107, i % 3 * i * 601), None),
+    (Named, lambda i: Named(price=i if i % 2 else i / 7), None),
     (Shelf, lambda i: Shelf((stock(i),), Shelf(())), None),
     (int | str | None, lambda i: [i, f"\udc80{i}", None][i % 3], None),
     (Order, Order, lambda order: setattr(order, "count", -1)),
@@ -104,6 +119,38 @@ class CaptureTest(unittest.TestCase):
                     machine.after = 1.5
                     self.assertEqual(b"".join(parts), expected, hint)
 
+    def test_a_long_collection_is_read_as_its_elements_are(self):
+        for element, make, _ in ELEMENTS:
+            for hint, collect in ((deque[element], deque), (dict[int, element], lambda values: dict(enumerate(values)))):
+                value = collect(make(i) for i in range(LONG))
+                machine = holding(hint, None)
+                machine.restore(io.BytesIO(holding(hint, value).snapshot()), "1")
+                self.assertEqual(repr(machine.value), repr(value), hint)
+
+    def test_objects_may_lack_fields_or_have_them_in_another_order(self):
+        for written, expected in (
+            ([{"count": 1}] * LONG, [Stock(1)] * LONG),
+            ([{"count": 1, "colour": "red"}] * LONG, [Stock(1)] * LONG),
+            ([{"changed": None, "count": 1}] * LONG, [Stock(1)] * LONG),
+            ([{"count": 1}, {"count": 2, "changed": "1970-01-01T00:00Z"}] * LONG, [Stock(1), Stock(2, EPOCH)] * LONG),
+        ):
+            machine = holding(list[Stock], [])
+            machine.restore(io.BytesIO(json.dumps({"value": written}).encode()), "1")
+            self.assertEqual(machine.value, expected)
+
+    def test_a_misfit_in_a_snapshot_has_its_path(self):
+        usual = {"count": 1, "changed": EPOCH.isoformat()}
+        for odd, text in (
+            ({**usual, "count": True}, ".count: expected an integer"),
+            ({**usual, "changed": "noon"}, ".changed: expected a datetime"),
+            ({**usual, "size": 1}, ": there is no field"),
+            ({}, ': the field "count" is missing'),
+            (["count", "changed"], ": expected an object"),
+        ):
+            for before in (2 * PART_LENGTH, LONG):
+                snapshot = io.BytesIO(json.dumps({"value": [*[usual] * before, odd]}).encode())
+                self.assertRaisesRegex(ValueError, f"value.{before}{text}", holding(list[Stock], []).restore, snapshot, "1")
+
     def test_the_format(self):
         machine = holding(dict[str, Stock], {f"é{i}": stock(1) for i in range(LONG)})
         entry = '"\\u00e9%d":{"count":1,"changed":"1970-01-01T00:00:00.142857+00:00","colour":"red"}'
@@ -111,11 +158,15 @@ class CaptureTest(unittest.TestCase):
         self.assertEqual(machine.snapshot().decode(), expected)
 
     def test_a_misfit_has_its_path_and_passes_in_an_upgrade(self):
-        order = Order(1)
+        order, noted = Order(1), Order(1)
+        noted.note = "undeclared"
         for hint, value, text in (
             (list[Stock], [*map(stock, range(LONG)), Stock("1")], f"value.{LONG}.count: is a str"),
             (dict[int, int], {**dict.fromkeys(range(LONG), 0), "a": 0}, "value.a: is a str"),
             (list[Order], [order, *map(Order, range(LONG)), order], f"value.{LONG + 1}: is in the state twice"),
+            (list[Order], [order, order, *map(Order, range(LONG))], "value.1: is in the state twice"),
+            (list[Order], [noted, *map(Order, range(LONG))], "value.0: there is no field"),
+            (list[datetime], [EPOCH.replace(tzinfo=Zone())] * LONG, "value.0: would lose the rules"),
             (deque[int], deque(range(LONG), LONG), "value: would lose its maxlen"),
             (list[int], tuple(range(LONG)), "value: is a tuple"),
         ):

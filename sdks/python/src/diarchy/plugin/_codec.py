@@ -35,7 +35,7 @@ _DEPTH_MAX = 64
 _EXPONENT_MAX = 100
 _SPAN_MAX = timedelta(days=365_000)
 _MUTABLE = (list, dict, set, deque, bytearray, Calls, Timers)
-_SCALARS = {str: "a string", int: "an integer", float: "a number", bool: "true or false", types.NoneType: "null"}
+SCALARS = {str: "a string", int: "an integer", float: "a number", bool: "true or false", types.NoneType: "null"}
 
 
 class Misfit(ValueError):
@@ -76,7 +76,7 @@ def _write_duration(span: timedelta) -> str:
 
 
 # The types that are strings in JSON: how to read them, and how to write them.
-_TEXTS: dict[type, tuple[Callable[[str], Any], Callable[[Any], str]]] = {
+TEXTS: dict[type, tuple[Callable[[str], Any], Callable[[Any], str]]] = {
     bytes: (lambda text: base64.b64decode(text, validate=True), lambda data: base64.b64encode(data).decode()),
     datetime: (datetime.fromisoformat, datetime.isoformat),
     date: (date.fromisoformat, date.isoformat),
@@ -119,8 +119,8 @@ def _screen(values: Iterable[Any], depth: int) -> None:
 
 def _plain(value: Any) -> Any:
     kind: type = type(value)
-    if kind in _TEXTS:
-        return _TEXTS[kind][1](value)
+    if kind in TEXTS:
+        return TEXTS[kind][1](value)
     if (fields := _fields(value if isinstance(value, type) else kind)) is not None:
         plain = {}
         for name, is_kept in fields:
@@ -217,9 +217,9 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
         return converter(kind.__supertype__, records)
     if type(kind).__name__ == "TypeAliasType":  # the statement `type` of Python 3.12
         return converter(kind.__value__, records)
-    if kind in _SCALARS:
+    if kind in SCALARS:
         return _scalar(kind)
-    if kind in _TEXTS:
+    if kind in TEXTS:
         return records.get(kind) or _text(kind)
     if kind is Annotated:
         return _ranged(converter(args[0], records), [each for each in args[1:] if isinstance(each, range)])
@@ -290,20 +290,20 @@ def once(value: object, seen: Seen) -> None:
 
 def is_scalar(kind: Any) -> bool:
     """Whether a type's JSON is never an array or an object. Its values cannot change."""
-    return kind in _SCALARS or kind in _TEXTS
+    return kind in SCALARS or kind in TEXTS
 
 
 def _scalar(kind: type) -> Converter:
     def convert(value: Any, seen: Seen) -> Any:
         if type(value) is not kind and not (kind is float and type(value) is int):
-            _expect(value, kind, _SCALARS[kind], seen)
+            _expect(value, kind, SCALARS[kind], seen)
         return value
 
     return convert
 
 
 def _text(kind: type) -> Converter:
-    read, write = _TEXTS[kind]
+    read, write = TEXTS[kind]
 
     def convert(value: Any, seen: Seen) -> Any:
         if type(value) is not (str if seen is None else kind):
@@ -334,7 +334,7 @@ def _ranged(inner: Converter, ranges: list[range]) -> Converter:
 
 
 def _choice(pairs: list[tuple[Any, Any]]) -> Converter:
-    if any(type(written) not in _SCALARS for written, _ in pairs):
+    if any(type(written) not in SCALARS for written, _ in pairs):
         raise TypeError(f"the values of {pairs[0][1]!r} and its like must be strings or numbers")
 
     def convert(value: Any, seen: Seen) -> Any:
@@ -477,7 +477,7 @@ def _union(hints: tuple[Any, ...], records: dict[type, Converter]) -> Converter:
                 written = option(value, met)
             except Misfit:
                 continue
-            if not met.isdisjoint(seen):
+            if not seen.isdisjoint(met):  # the other way round would go through all of a Lenient
                 written = option(value, seen)  # this says which object is there twice
             seen |= met
             return tag, written
@@ -487,7 +487,7 @@ def _union(hints: tuple[Any, ...], records: dict[type, Converter]) -> Converter:
         if seen is None:
             return read(value)
         tag, written = write(value, seen)
-        return written if type(written) in _SCALARS and type(read(written)) is type(value) else {tag: written}
+        return written if type(written) in SCALARS and type(read(written)) is type(value) else {tag: written}
 
     return convert
 
@@ -530,7 +530,7 @@ def _named_tuple(kind: Any, records: dict[type, Converter]) -> Converter:
 
 
 def _anything(value: Any, seen: Seen) -> Any:
-    if seen is None or type(value) in _SCALARS:
+    if seen is None or type(value) in SCALARS:
         return value
     if type(value) not in (list, dict):
         raise Misfit(f"is a {type(value).__name__}, but Any stands for the types of JSON")
@@ -585,12 +585,16 @@ def attributes(kind: Any, fields: dict[str, Converter], value: Any, seen: Seen) 
     return result
 
 
+def required_fields(kind: Any) -> list[str]:
+    return [f.name for f in dataclasses.fields(kind) if f.default is f.default_factory is dataclasses.MISSING]
+
+
 def record(kind: Any, records: dict[type, Converter], fields: dict[str, Converter]) -> Converter:
     """The converter of a dataclass. It adds those of its fields to the empty `fields`.
 
     The outermost one is the machine: it may have Timers, and is read as a dict of fields.
     """
-    required = [f.name for f in dataclasses.fields(kind) if f.default is f.default_factory is dataclasses.MISSING]
+    required = required_fields(kind)
 
     def convert(value: Any, seen: Seen) -> Any:
         return kind(**members(fields, required, value)) if seen is None else attributes(kind, fields, value, seen)
