@@ -17,7 +17,8 @@ import { laneFrames } from "../src/plugin/lane.js";
 import { Service } from "../src/plugin/service.js";
 import { Spool } from "../src/plugin/spool.js";
 
-import { writeState } from "../src/plugin/state.js";
+import { inPieces, PIECE_BYTES } from "../src/plugin/pieces.js";
+import { readState, writeState } from "../src/plugin/state.js";
 
 abstract class Named extends Machine {
   readonly name = "m";
@@ -90,7 +91,7 @@ suite("snapshots", () => {
     );
   });
 
-  test("write a date as JSON does", () => {
+  test("write a date as JSON does, and read it back", () => {
     const times = [
       -8.64e15,
       8.64e15,
@@ -101,6 +102,24 @@ suite("snapshots", () => {
     ];
     const x = times.map((time) => new Date(time));
     assert.equal(writeState({ x }, {}).toString(), JSON.stringify({ x: x.map(($Date) => ({ $Date })) }));
+    assert.deepEqual(roundTrip(x), x);
+  });
+
+  test("read a long map in pieces", () => {
+    const awkward = ['],["', "\\", '{"$Map":[', "}]}é€"].map((text) => text.repeat(500));
+    const long = (): Map<unknown, unknown> =>
+      new Map(Array.from({ length: 200 }, (_, i) => [{ i }, [awkward[i % awkward.length], new Map([[i, []]])]]));
+    const x = { first: long(), awkward, short: new Map([[1, 2]]), inner: new Map([[0, long()]]), last: long() };
+    x.last.set(x.first, x.last);
+    const written = writeState({ x }, {});
+    assert.deepEqual(
+      inPieces(written).maps.map((pieces) => pieces.length > 1),
+      [true, true],
+    );
+    const read = (bytes: Buffer) => readState([bytes], {}, () => {});
+    assert(writeState(read(written), {}).equals(written));
+    for (const length of [PIECE_BYTES + 9000, written.length - 4])
+      assert.throws(() => read(written.subarray(0, length)), SyntaxError);
   });
 
   test("keep an object that is there twice", () => {

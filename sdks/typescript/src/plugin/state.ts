@@ -10,12 +10,14 @@ import { constants } from "node:buffer";
 import { Calls } from "./calls.js";
 import { asBuffer } from "./json.js";
 import { collectWithBuffers } from "./memory.js";
+import { inPieces, type Pieces } from "./pieces.js";
 import { Timers } from "./timers.js";
 
 /** The classes that may have instances in a state, by their names in snapshots. */
 export type Classes = Readonly<Record<string, abstract new (...args: never[]) => object>>;
 
 type Fields = Record<string, unknown>;
+type Pair = [key: unknown, value: unknown];
 
 /**
  * Works on the content of one object, and returns whether that is finished. It returns false after it has begun an object in
@@ -38,29 +40,30 @@ export function writeState(state: Fields, classes: Classes, lenient = false): Bu
 /** An instance of a class that is not listed has only its fields, and `mend` must take it out of the state. */
 export function readState(snapshot: Iterable<Buffer>, classes: Classes, mend: (state: Fields) => void): Fields {
   const reader = new Reader(classes);
-  const state = reader.read(parsed(snapshot)) as Fields;
+  const state = reader.read(...parsed(snapshot)) as Fields;
   mend(state);
   if (reader.hasStrangers) writeState(state, classes); // it throws at the first that is left
   return state;
 }
 
 /** Below this size a further copy costs less than a collection. */
-const LARGE_SNAPSHOT_CHARS = 8 << 20;
+const LARGE_SNAPSHOT_BYTES = 8 << 20;
 
-function parsed(snapshot: Iterable<Buffer>): unknown {
-  const text = textOf(snapshot);
-  if (text.length > LARGE_SNAPSHOT_CHARS) collectWithBuffers(); // or the joined bytes may be one copy more than SNAPSHOT_COPIES
-  return JSON.parse(text);
+function parsed(snapshot: Iterable<Buffer>): [json: unknown, maps: string[][]] {
+  const { rest, maps, size } = textOf(snapshot);
+  if (size > LARGE_SNAPSHOT_BYTES) collectWithBuffers(); // or the joined bytes may be one copy more than SNAPSHOT_COPIES
+  return [JSON.parse(rest), maps];
 }
 
 /** The joined bytes are garbage once this returns. */
-function textOf(snapshot: Iterable<Buffer>): string {
-  return Buffer.concat([...snapshot]).toString();
+function textOf(snapshot: Iterable<Buffer>): Pieces & { size: number } {
+  const joined = Buffer.concat([...snapshot]);
+  return { ...inPieces(joined), size: joined.length };
 }
 
 /** For a state that is only read: an instance of any class has just its fields. */
 export function readFields(snapshot: Buffer): Fields {
-  return new Reader({}).read(JSON.parse(snapshot.toString())) as Fields;
+  return new Reader({}).read(JSON.parse(snapshot.toString()), []) as Fields;
 }
 
 /** The prototypes that stand for classes that are not listed, with their names. */
@@ -278,12 +281,14 @@ class Reader {
   readonly #objects: object[] = [];
   readonly #frozen: unknown[] = [];
   readonly #tasks: Task[] = [];
+  #longMaps: string[][] = [];
 
   constructor(classes: Classes) {
     this.#prototypes = new Map(prototypes(classes));
   }
 
-  read(json: unknown): unknown {
+  read(json: unknown, longMaps: string[][]): unknown {
+    this.#longMaps = longMaps;
     const state = this.#begin(json);
     finish(this.#tasks);
     this.#frozen.forEach(Object.freeze);
@@ -319,7 +324,7 @@ class Reader {
       case "$ref":
         return this.#objects[content as number] ?? unreadable("a reference to nothing");
       case "$Date":
-        return this.#keep(new UnguardedDate((content as string | null) ?? NaN), numbered);
+        return this.#keep(new UnguardedDate(timeOf(content)), numbered);
       case "$Buffer":
         return this.#keep(Buffer.from(content as string, "base64"), numbered);
       case "$Uint8Array":
@@ -330,7 +335,8 @@ class Reader {
       }
       case "$Map": {
         const map = new Map();
-        return this.#keep(map, numbered, this.#pairs(map, elementsOf(tag, content) as [unknown, unknown][]));
+        const pieces = typeof content === "number" ? this.#longMaps[content] : undefined;
+        return this.#keep(map, numbered, this.#pairs(map, pieces ? [] : (elementsOf(tag, content) as Pair[]), pieces));
       }
     }
     const instance = Object.create(this.#prototype(tag)) as object;
@@ -381,7 +387,8 @@ class Reader {
     };
   }
 
-  #pairs(map: Map<unknown, unknown>, json: [unknown, unknown][]): Task {
+  /** It empties the pieces, which follow the pairs that are parsed already. */
+  #pairs(map: Map<unknown, unknown>, json: Pair[], pieces?: string[]): Task {
     let read = 0; // keys and values
     let key: unknown;
     return () => {
@@ -392,7 +399,10 @@ class Reader {
         else map.set(key, this.#begin(each));
         if (isObject(each)) return false;
       }
-      return true;
+      const piece = pieces?.shift();
+      if (piece === undefined) return true;
+      [json, read] = [JSON.parse(piece) as Pair[], 0];
+      return false;
     };
   }
 
@@ -442,6 +452,29 @@ function dateAsJson(date: Date): string {
   }
   const ms = time - day * DAY_MS;
   return `"${start}${two(ms / 3_600_000)}:${two((ms / 60_000) % 60)}:${two((ms / 1000) % 60)}.${two((ms % 1000) / 10)}${ms % 10}Z"`;
+}
+
+const USUAL_DATE = /^\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d\.\d{3}Z$/;
+const midnights = new Map<number, number>(); // by their digits
+
+/** The reverse of dateAsJson. Date.parse is as slow as JSON.stringify. */
+function timeOf(json: unknown): number {
+  if (typeof json !== "string") return Number(json ?? NaN);
+  if (!USUAL_DATE.test(json)) return Date.parse(json);
+  const day = pairAt(json, 0) * 1e6 + pairAt(json, 2) * 1e4 + pairAt(json, 5) * 100 + pairAt(json, 8);
+  let midnight = midnights.get(day);
+  if (midnight === undefined) {
+    if (midnights.size === DAYS_MAX) midnights.clear();
+    midnights.set(day, (midnight = Date.parse(json.slice(0, "2000-01-01".length))));
+  }
+  const seconds = (pairAt(json, 11) * 60 + pairAt(json, 14)) * 60 + pairAt(json, 17);
+  return midnight + seconds * 1000 + pairAt(json, 20) * 10 + (pairAt(json, 21) % 10);
+}
+
+/** The number that two digits give. */
+function pairAt(text: string, at: number): number {
+  const zero = 0x30;
+  return (text.charCodeAt(at) - zero) * 10 + text.charCodeAt(at + 1) - zero;
 }
 
 function two(n: number): string {
