@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/plugins/internal/launch"
 	"github.com/diarchy/diarchy/plugins/internal/oom"
 )
 
@@ -201,6 +202,9 @@ func (h *Host) start(ctx context.Context, s Spec, group string) (fsm.Machine, er
 	program, err := h.program(s)
 	if err != nil {
 		return nil, err
+	}
+	if own := launch.From(ctx); own != nil {
+		s.Launch = own
 	}
 	p, err := h.prepare(s, group, program)
 	if err != nil {

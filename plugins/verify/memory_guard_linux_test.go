@@ -12,7 +12,7 @@ func TestGreedyProcessIsKilled(t *testing.T) {
 	var p processes
 	err := p.guardMemory(t.Context(), 1, func() error {
 		cmd := exec.CommandContext(eventually.Context(t), "sleep", "3600")
-		if err := p.launch(cmd); err != nil {
+		if err := p.launch(cmd, surroundings{}); err != nil {
 			return err
 		}
 		return cmd.Wait()

@@ -2,7 +2,6 @@ package verify
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/internal/machine/crowd"
 	"github.com/diarchy/diarchy/plugins"
+	"github.com/diarchy/diarchy/plugins/internal/launch"
 )
 
 // A place selects the surroundings of a process.
@@ -55,10 +54,6 @@ type processes struct {
 	// If "only" is set, the processes differ in just one aspect, to find out whether that
 	// aspect changes the machine's results.
 	only *experiment
-
-	starting sync.RWMutex // processes with plain surroundings share it
-	// next has the surroundings of the process that is being started. Readers, which the host starts later, get them too.
-	next atomic.Pointer[surroundings]
 }
 
 func newProcesses(o Options, inSource []string) (*processes, error) {
@@ -88,7 +83,6 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 	}
 	spec := o.Plugin
 	spec.SHA256 = sum // all processes run the same program, even if the file changes
-	spec.Launch = p.launch
 	p.host, err = plugins.New(plugins.Options{RunDir: filepath.Join(o.RunDir, "run"), Logger: p.dropped.beside(o.Logger), Specs: []plugins.Spec{spec}})
 	if err != nil {
 		return nil, err
@@ -103,13 +97,12 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 	return p, nil
 }
 
-// launch starts a process in the surroundings p.next. It passes over the shell that starts some interpreters, because
+// launch starts a process in the given surroundings. It passes over the shell that starts some interpreters, because
 // a program that the shell executes gets the real clock back.
-func (p *processes) launch(cmd *exec.Cmd) error {
+func (p *processes) launch(cmd *exec.Cmd, s surroundings) error {
 	if c := shebang.Of(cmd.Path); c.ThroughShell {
 		cmd.Path, cmd.Args = c.Interpreter, slices.Concat([]string{c.Interpreter}, c.Args, []string{cmd.Path}, cmd.Args[1:])
 	}
-	s := *cmp.Or(p.next.Load(), new(surroundings))
 	if p.language == inPython && s.clock != (clock{}) {
 		cmd.Env, s.clock = append(slices.Clip(cmd.Env), pythonClockKey+"="+s.clock.String()), clock{}
 	}
@@ -134,20 +127,13 @@ func (p *processes) alternating() fsm.Factory {
 	}
 }
 
-// start starts a process in the given surroundings.
+// start starts a process in the surroundings of a place. Its readers get the same.
 func (p *processes) start(ctx context.Context, where place) (fsm.Machine, error) {
 	s, err := p.surroundingsOf(where)
 	if err != nil {
 		return nil, noVerdict(err)
 	}
-	var turn sync.Locker = &p.starting
-	if where == plain {
-		turn = p.starting.RLocker()
-	}
-	turn.Lock()
-	defer turn.Unlock()
-	p.next.Store(&s)
-	m, err := p.factory(ctx)
+	m, err := p.factory(launch.With(ctx, func(cmd *exec.Cmd) error { return p.launch(cmd, s) }))
 	if err != nil {
 		return nil, noVerdict(err)
 	}
