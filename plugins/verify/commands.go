@@ -33,20 +33,6 @@ func (u *unsent) strike(commands [][]byte) {
 	}
 }
 
-// watching returns examples whose commands count as sent.
-func (v *verifier) watching(examples fsm.Examples) fsm.Examples {
-	if examples == nil {
-		return nil
-	}
-	return func(ctx context.Context, seed uint64, n int) ([][]byte, error) {
-		commands, err := examples(ctx, seed, n)
-		v.striking.Lock()
-		defer v.striking.Unlock()
-		v.unsent.strike(commands)
-		return commands, err
-	}
-}
-
 // commandNames returns the names of the commands of a machine that has executed v.commands, or nil if they cannot be known.
 // The libraries for Python and TypeScript list them in a refusal. Its text cannot change, because it is an answer.
 func (v *verifier) commandNames(ctx context.Context, m fsm.Machine) []string {

@@ -16,7 +16,7 @@ const (
 	upgradeAnswers = "upgrade-answers"
 )
 
-// parallelScriptsMax bounds the memory. Each script has two processes at a time, and most of its time goes into starting them.
+// parallelScriptsMax bounds the memory. Each script has two processes at a time.
 const parallelScriptsMax = 8
 
 // readScript lets Options.Script choose the checks.
@@ -58,7 +58,11 @@ func checkUpgradeAnswers(ctx context.Context, v *verifier, _ [][]byte) (string, 
 
 // runScripts replays Options.Script, or else searches for a script that fails and shrinks it.
 func (v *verifier) runScripts(ctx context.Context, old script.Start, search func(script.Runner, context.Context, uint64, int) error) (detail string, err error) {
-	r := script.Runner{New: v.player, Old: old, DropFields: v.o.DropFields, Commands: v.o.Corpus, Parallel: min(runtime.GOMAXPROCS(0), parallelScriptsMax)}
+	r := script.Runner{
+		New: v.processes.player, Old: old, DropFields: v.o.DropFields, Commands: v.o.Corpus,
+		Parallel: min(runtime.GOMAXPROCS(0), parallelScriptsMax), Reuse: true,
+		Sent: v.unsent.strike, // scripts may send commands that no other check sends
+	}
 	if v.script != nil {
 		detail, err = fmt.Sprintf("%d steps", len(v.script)), r.Play(ctx, v.script)
 	} else {
@@ -82,13 +86,6 @@ func (v *verifier) runScripts(ctx context.Context, old script.Start, search func
 func (p *processes) player(ctx context.Context) (script.Player, error) {
 	m, err := p.startOpened(ctx, plain)
 	return script.Player{Machine: m.Machine, Opened: m.opened, Timeout: applyTimeout}, err
-}
-
-// player is that of the version under test. Its scripts may send commands that no other check sends.
-func (v *verifier) player(ctx context.Context) (script.Player, error) {
-	p, err := v.processes.player(ctx)
-	p.Opened.Commands, p.Opened.Next = v.watching(p.Opened.Commands), v.watching(p.Opened.Next)
-	return p, err
 }
 
 func (v *verifier) oldPlayer(ctx context.Context) (script.Player, error) {

@@ -26,7 +26,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -289,7 +288,6 @@ type verifier struct {
 	opened    fsm.Opened    // by a process that has ended
 	source    analysis
 	unsent    unsent
-	striking  sync.Mutex // for unsent, while scripts run
 	commands  [][]byte
 	queries   [][]byte
 	// unequal: equal states write different snapshots, so the checks do not compare

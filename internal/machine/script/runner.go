@@ -33,6 +33,12 @@ type Runner struct {
 	Commands [][]byte
 	// Parallel is how many scripts a search runs at once. Above 1, New and Old must be safe for concurrent use.
 	Parallel int
+	// Reuse lets most scripts of a long search run on machines that have run others, because a new one takes long to start.
+	// It has no effect with Old.
+	Reuse bool
+	// Sent, if set, is called at the end of a search, with the commands that each script has given to the new version.
+	// It gets none of the scripts after the first fault, of which any number may have run.
+	Sent func(commands [][]byte)
 }
 
 var (

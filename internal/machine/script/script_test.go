@@ -77,10 +77,20 @@ func (m *lease) invariant(_ context.Context, last fsm.Step) error {
 	return nil
 }
 
-func (m *lease) Snapshot(context.Context) (fsm.Snapshot, error) { return fsm.SnapshotJSON(m.s) }
+func (m *lease) Snapshot(context.Context) (fsm.Snapshot, error) {
+	if m.fault == "no snapshots" {
+		return nil, fsm.ErrUnsupported
+	}
+	return fsm.SnapshotJSON(m.s)
+}
 
 func (m *lease) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (err error) {
+	before := m.s
 	switch m.s, err = fsm.RestoreJSON[leaseState](r); m.fault {
+	case "hides": // as if the counter were not in the snapshot
+		m.s.Granted = before.Granted
+	case "stays":
+		m.s.Granted = max(m.s.Granted, before.Granted)
 	case "forgets":
 		m.s.Granted = 0
 	case "negates":
@@ -142,12 +152,99 @@ func TestFaultsAreFoundShrunkAndReplayed(t *testing.T) {
 func TestParallelSearchReportsTheSameFault(t *testing.T) {
 	for _, fault := range []string{"retry", "deadline", "end", "forgets"} {
 		for seed := range uint64(5) {
-			want := Runner{New: leases(fault)}.Search(t.Context(), seed, 3000)
-			got := Runner{New: leases(fault), Parallel: 8}.Search(t.Context(), seed, 3000)
+			var alone, together [][]byte
+			want := Runner{New: leases(fault), Sent: appendingTo(&alone)}.Search(t.Context(), seed, 3000)
+			got := Runner{New: leases(fault), Sent: appendingTo(&together), Parallel: 8}.Search(t.Context(), seed, 3000)
+			if len(alone) == 0 || !reflect.DeepEqual(alone, together) {
+				t.Errorf("%s, seed %d: one script at a time has sent %d commands, and eight %d", fault, seed, len(alone), len(together))
+			}
 			if want == nil || fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("%s, seed %d: one script at a time gives\n%v\nand eight give\n%v", fault, seed, want, got)
 			}
 		}
+	}
+}
+
+// A tally starts leases, and counts their starts and ends.
+type tally struct {
+	fault          string
+	starts, closes int
+}
+
+type countedLease struct {
+	*lease
+	closes *int
+}
+
+func (m countedLease) Close() error {
+	*m.closes++
+	return nil
+}
+
+func (a *tally) start(ctx context.Context) (Player, error) {
+	a.starts++
+	p, err := leases(a.fault)(ctx)
+	p.Machine = countedLease{p.Machine.(*lease), &a.closes}
+	return p, err
+}
+
+// lateSearch is Search, except that the scripts on new machines pass without being run.
+func lateSearch(ctx context.Context, r Runner, seed uint64, commands int) error {
+	passed := 0
+	return r.eachScript(seed, commands, func(r Runner, w *writer) error {
+		if passed < scriptsOnNewMachines {
+			passed++
+			return nil
+		}
+		return r.perform(ctx, true, func(x *run) error { return w.write(ctx, x) })
+	})
+}
+
+func TestReusedMachinesShowTheSameFault(t *testing.T) {
+	for _, fault := range []string{"retry", "deadline", "end", "batch", "forgets", "negates", "hides"} {
+		for seed := range uint64(3) {
+			machines := &tally{fault: fault}
+			want := lateSearch(t.Context(), Runner{New: leases(fault)}, seed, 6000)
+			got := lateSearch(t.Context(), Runner{New: machines.start, Reuse: true}, seed, 6000)
+			if want == nil || fmt.Sprint(got) != fmt.Sprint(want) || machines.closes != machines.starts {
+				t.Errorf("%s, seed %d: new machines give\n%v\nand %+v give\n%v", fault, seed, want, machines, got)
+			}
+		}
+	}
+}
+
+func TestARoundOfScriptsStartsTwoMachines(t *testing.T) {
+	const twoRounds = 3 * 1140
+	machines := new(tally)
+	err := lateSearch(t.Context(), Runner{New: machines.start, Reuse: true}, 1, twoRounds)
+	if err != nil || machines.starts != 4 || machines.closes != 4 {
+		t.Errorf("%+v: %v", machines, err)
+	}
+}
+
+// Other checks find a machine that a restore does not empty, and one without snapshots is correct.
+func TestAFaultOfReuseAloneDoesNotCount(t *testing.T) {
+	for _, fault := range []string{"stays", "no snapshots"} {
+		machines := &tally{fault: fault}
+		r := Runner{New: machines.start, Reuse: true}
+		if err := lateSearch(t.Context(), r, 1, 2000); err != nil || machines.closes != machines.starts {
+			t.Errorf("%+v: %v", machines, err)
+		}
+	}
+}
+
+func appendingTo(all *[][]byte) func([][]byte) {
+	return func(commands [][]byte) { *all = append(*all, commands...) }
+}
+
+func TestCommandsForTheOldVersionDoNotCountAsSent(t *testing.T) {
+	const commands = 500
+	var alone, upgraded [][]byte
+	err := errors.Join(
+		Runner{New: leases(""), Sent: appendingTo(&alone)}.Search(t.Context(), 1, commands),
+		Runner{New: leases(""), Old: leases(""), Sent: appendingTo(&upgraded)}.Search(t.Context(), 1, commands))
+	if err != nil || len(alone) != commands || len(upgraded) == 0 || len(upgraded) >= commands {
+		t.Errorf("%d commands count, and %d with upgrades: %v", len(alone), len(upgraded), err)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // Search runs scripts that a seed decides, with so many commands in all, until one fails. With Old, each
 // script has an upgrade, and no twin: versions may answer differently.
 func (r Runner) Search(ctx context.Context, seed uint64, commands int) error {
-	return r.eachScript(seed, commands, func(w *writer) error {
+	return r.eachScript(seed, commands, func(r Runner, w *writer) error {
 		return r.perform(ctx, r.Old == nil, func(x *run) error { return w.write(ctx, x) })
 	})
 }
@@ -26,7 +26,7 @@ func (r Runner) Search(ctx context.Context, seed uint64, commands int) error {
 // from the old version, like those of today's clients.
 func (r Runner) SearchDifference(ctx context.Context, seed uint64, commands int) error {
 	old := Runner{Old: r.Old, Commands: r.Commands, New: func(ctx context.Context) (Player, error) { return r.start(ctx, true) }}
-	return r.eachScript(^seed, commands, func(w *writer) error {
+	return r.eachScript(^seed, commands, func(r Runner, w *writer) error {
 		err := old.perform(ctx, false, func(x *run) error { return w.write(ctx, x) })
 		if f, ok := errors.AsType[*Failure](err); ok {
 			return fmt.Errorf("%w: %w", ErrOld, f.Err)
@@ -37,27 +37,51 @@ func (r Runner) SearchDifference(ctx context.Context, seed uint64, commands int)
 	})
 }
 
+// With Runner.Reuse, the first scripts get new machines, and each further round of scripts shares a pool. What a machine
+// has run before therefore depends only on the seed.
+const (
+	scriptsOnNewMachines = 10
+	scriptsInRound       = 10
+)
+
+// An attempt is one script of a search.
+type attempt struct {
+	number, commands int
+	err              error
+	sent             [][]byte // to the new version
+}
+
+func (a *attempt) isFault() bool { return a.err != nil && !errors.Is(a.err, ErrOld) }
+
+func (a *attempt) run(r Runner, seed uint64, try func(Runner, *writer) error) {
+	w := &writer{random: rand.New(rand.NewPCG(seed, uint64(a.number))), commands: a.commands}
+	a.err = try(r, w)
+	a.sent = w.sent[w.sentToOld:]
+}
+
 // eachScript returns the error of the first script that fails, however many run at once. It passes over the scripts on which
 // the old version fails, unless these are all: an upgrade is often meant to mend that.
-func (r Runner) eachScript(seed uint64, commands int, try func(*writer) error) error {
+func (r Runner) eachScript(seed uint64, commands int, try func(Runner, *writer) error) error {
 	lengths := [...]int{20, 50, 100, 100, 300} // a short script is the quickest to shrink
-	var writers []*writer
+	var all []*attempt
 	for i := 0; commands > 0; i++ {
-		w := &writer{random: rand.New(rand.NewPCG(seed, uint64(i))), commands: min(commands, lengths[i%len(lengths)])}
-		writers, commands = append(writers, w), commands-w.commands
+		all = append(all, &attempt{number: i, commands: min(commands, lengths[i%len(lengths)])})
+		commands -= all[i].commands
 	}
-	isFault := func(err error) bool { return err != nil && !errors.Is(err, ErrOld) }
-	errs := make([]error, len(writers))
+	alone := len(all)
+	if r.Reuse && r.Old == nil {
+		alone = min(alone, scriptsOnNewMachines)
+	}
+	rounds := slices.AppendSeq(slices.Collect(slices.Chunk(all[:alone], 1)), slices.Chunk(all[alone:], scriptsInRound))
 	var taken atomic.Int64
 	var found atomic.Bool
 	work := func() {
-		for !found.Load() { // a script that is taken is always run, so none before a fault is left out
+		for !found.Load() { // a round that is taken is always run, so no script before a fault is left out
 			i := int(taken.Add(1) - 1)
-			if i >= len(writers) {
+			if i >= len(rounds) {
 				return
 			}
-			errs[i], writers[i] = try(writers[i]), nil
-			if isFault(errs[i]) {
+			if !r.passes(rounds[i], seed, try) {
 				found.Store(true)
 			}
 		}
@@ -68,13 +92,43 @@ func (r Runner) eachScript(seed uint64, commands int, try func(*writer) error) e
 	}
 	work()
 	others.Wait()
-	if i := slices.IndexFunc(errs, isFault); i >= 0 {
-		return errs[i]
+	return r.conclude(all)
+}
+
+// passes runs a round's scripts up to the first fault. Only one on new machines counts, because a replay must show it too.
+func (r Runner) passes(round []*attempt, seed uint64, try func(Runner, *writer) error) bool {
+	machines, reusing := &pool{start: r.New}, r
+	reusing.New = machines.take
+	defer machines.close()
+	for _, a := range round {
+		if len(round) > 1 {
+			a.run(reusing, seed, try)
+			if a.err == nil {
+				continue
+			}
+			machines.close()
+		}
+		a.run(r, seed, try)
+		if a.isFault() {
+			return false
+		}
 	}
-	if len(errs) == 0 || slices.Contains(errs, nil) {
+	return true
+}
+
+func (r Runner) conclude(all []*attempt) error {
+	for _, a := range all {
+		if r.Sent != nil {
+			r.Sent(a.sent)
+		}
+		if a.isFault() {
+			return a.err
+		}
+	}
+	if len(all) == 0 || slices.ContainsFunc(all, func(a *attempt) bool { return a.err == nil }) {
 		return nil
 	}
-	return errs[len(errs)-1]
+	return all[len(all)-1].err
 }
 
 // A writer makes one script while it runs, so that its steps can depend on the state.
@@ -83,6 +137,8 @@ type writer struct {
 	random   *rand.Rand
 	commands int
 	sent     [][]byte
+	// sentToOld counts the commands before the upgrade.
+	sentToOld int
 	// The chances of each kind of step, in percent. Each script has its own, because one kind can keep
 	// another from ever getting far: no attempt times out if workers end all the time.
 	fromState, again, wait, end int
@@ -125,6 +181,9 @@ func (w *writer) command(ctx context.Context, callers *crowd.Crowd) error {
 		return err
 	}
 	w.sent = append(w.sent, s.Data)
+	if w.isOld {
+		w.sentToOld++
+	}
 	if w.player.Opened.Capabilities.Ticks && w.due != 0 && w.due <= s.Time && w.happens(70) {
 		if err := w.do(ctx, Step{Kind: Tick, Entry: fsm.Entry{Time: max(w.due, w.time)}}); err != nil {
 			return err
