@@ -215,7 +215,7 @@ func (j *job) reviewIDs(c tableCopy, from string, hasCounters bool) (found []str
 const doubtsAtOnce = 500
 
 // reviewValues describes each doubt that applies, with an example.
-func (j *job) reviewValues(c tableCopy, from string) (found []string, _ error) {
+func (s scratch) reviewValues(c tableCopy, from string) (found []string, _ error) {
 	type search struct{ expression, name, warning string }
 	var all []search
 	for _, p := range c.pairs {
@@ -229,15 +229,15 @@ func (j *job) reviewValues(c tableCopy, from string) (found []string, _ error) {
 		examples := make([]json.RawMessage, len(some))
 		var expressions []string
 		var into []any
-		for i, s := range some {
-			expressions, into = append(expressions, s.expression), append(into, &examples[i])
+		for i, one := range some {
+			expressions, into = append(expressions, one.expression), append(into, &examples[i])
 		}
-		if err := j.one("select "+strings.Join(expressions, ", ")+" from "+from, into...); err != nil {
+		if err := s.one("select "+strings.Join(expressions, ", ")+" from "+from, into...); err != nil {
 			return nil, err
 		}
-		for i, s := range some {
+		for i, one := range some {
 			if len(examples[i]) > 0 && string(examples[i]) != "null" {
-				found = append(found, s.name+": "+fmt.Sprintf(s.warning, examples[i]))
+				found = append(found, one.name+": "+fmt.Sprintf(one.warning, examples[i]))
 			}
 		}
 	}

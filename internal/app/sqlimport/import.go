@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -91,7 +92,7 @@ type job struct {
 }
 
 func (j *job) fill(drop []string) error {
-	if err := j.open(); err != nil {
+	if err := errors.Join(os.WriteFile(j.aside().file, nil, 0o600), j.open()); err != nil {
 		return err
 	}
 	state, source, err := j.schemas()
@@ -162,7 +163,13 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 	// OR FAIL overrides a table's ON CONFLICT, which would drop rows. It also keeps those before the culprit, and so tells its place.
 	insert := fmt.Sprintf("delete from %s; insert or fail into %[1]s (%s) select %s from %s",
 		to, strings.Join(into, ", "), strings.Join(values, ", "), from)
-	var failure error
+	var doubts []string
+	var failure, unreviewed error
+	var reviewing sync.WaitGroup
+	defer reviewing.Wait()
+	if !isLibrarys(c.to.name) {
+		reviewing.Go(func() { doubts, unreviewed = j.aside().reviewValues(c, from) })
+	}
 	// Sorting takes more disk, and only the source's own order tells the place of a culprit. So any failure is tried again.
 	if order := c.keyOrder(); order == "" || j.exec(insert+" order by "+order) != nil {
 		failure = j.exec(insert)
@@ -171,18 +178,18 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 	if err := j.one("select count(*) from "+to, &rows); err != nil {
 		return cmp.Or(failure, err)
 	}
+	reviewing.Wait()
 	switch {
 	case failure != nil:
-		return j.blame(c, from, rows, failure)
+		return j.blame(c, from, rows, failure, doubts)
 	case c.to.name == timersTable:
 		j.report.Timers = rows
 	case !isLibrarys(c.to.name):
 		j.report.Rows += rows
 		j.report.Tables++
-		doubts, err := j.reviewValues(c, from)
 		ids, unread := j.reviewIDs(c, from, hasCounters)
 		j.report.Warnings = slices.Concat(j.report.Warnings, doubts, ids)
-		return cmp.Or(err, unread)
+		return cmp.Or(unreviewed, unread)
 	}
 	return nil
 }
@@ -202,12 +209,11 @@ func (c tableCopy) keyOrder() string {
 }
 
 // blame adds to SQLite's error what that leaves out. So many rows have passed before it.
-func (j *job) blame(c tableCopy, from string, passed int64, failure error) error {
+func (j *job) blame(c tableCopy, from string, passed int64, failure error, doubts []string) error {
 	switch text := failure.Error(); {
 	case strings.Contains(text, "datatype mismatch"):
 		return fmt.Errorf("%s.%s is an integer primary key, and the file has another value there", c.to.name, c.to.rowid)
 	case strings.Contains(text, "cannot store"): // in a strict table
-		doubts, _ := j.reviewValues(c, from) // they only add examples
 		return errors.New(strings.Join(append([]string{text}, doubts...), "\n  "))
 	case !strings.Contains(text, "constraint failed"):
 		return failure

@@ -41,6 +41,12 @@ func (s scratch) open() error {
 	return nil
 }
 
+// aside can read the source while another connection writes the future state. Its own "main" stays empty.
+func (s scratch) aside() scratch {
+	s.file += ".aside"
+	return s
+}
+
 func (s scratch) query(script, statement string) ([]json.RawMessage, error) {
 	found, err := s.run(s.ctx, fsm.Statement{
 		ScratchFile: s.file, ScratchScript: settings + "attach " + literal(s.source) + " as source;" + script,
