@@ -337,6 +337,30 @@ func TestFilesThatArePutBackDoNotHideTheLiveOne(t *testing.T) {
 	})
 }
 
+// The log also continues in a missing file's range without a lost end: if that file had only a mark, and on release 99d13bad.
+func TestFileThatIsPutBackHidesNoLaterWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 14, 64<<10)
+		l.open()
+		l.store(l.chain.run(1, 100)...) // the first file is full, so the mark at the end goes to the second
+		l.close()
+		const second = "r/log/0000000000010000.seg"
+		onlyMark := l.fs.Bytes(second)
+		_ = l.fs.Remove(second)
+		if found := l.open(); found.State.Unplaced || !bytes.Contains(onlyMark, []byte("DJM1")) {
+			t.Fatalf("the second file did not have just a mark: %+v", found.Report)
+		}
+		l.store(l.chain.run(3, 100)...)
+		l.close()
+		l.fs.Put(second, onlyMark)
+		found := l.open()
+		defer l.close()
+		if found.State.Unplaced || found.Report.Records != int(l.chain.op) {
+			t.Errorf("found %v of %d, report %+v", ops(&found.State), l.chain.op, found.Report)
+		}
+	})
+}
+
 func TestLogContinuesAfterAShortenedFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := killBusyLog(t, 5, 64<<10)

@@ -140,13 +140,15 @@ func (c *Config) openSegments(b *boot) (segs []*segment, old []oldFile, err erro
 			continue
 		case !ok:
 			continue // not a file of the journal
-		case len(segs) > 0 && !segs[len(segs)-1].endBefore(base, b):
-			continue
 		}
 		g, err := c.openSegment(name, base)
 		if err != nil {
 			closeAll(segs)
 			return nil, nil, fmt.Errorf("open a segment of the log: %w", err)
+		}
+		if len(segs) > 0 && !c.follows(segs[len(segs)-1], g, b) {
+			_ = g.f.Close()
+			continue
 		}
 		segs = append(segs, g)
 	}
@@ -154,19 +156,27 @@ func (c *Config) openSegments(b *boot) (segs []*segment, old []oldFile, err erro
 	return segs, old, nil
 }
 
-// endBefore fits the segment to the next file, and reports whether that file belongs to the log. The two overlap if one
-// was put back after the log had continued without it. That is this one if the next begins at a lost end.
-func (g *segment) endBefore(next uint64, b *boot) bool {
-	if g.end() > next && g.headerOK && !b.hasLostEndAt(next) {
+// follows reports whether the next file belongs to the log, and fits g to it if so. The two overlap if one was put back after
+// the log had continued without it. That is g if the log has continued in the next file.
+func (c *Config) follows(g, next *segment, b *boot) bool {
+	if g.end() > next.base && g.headerOK && !b.hasLostEndAt(next.base) && !c.hasValidWrite(next, b) {
 		return false
 	}
-	if g.end() > next {
-		g.size, g.headerOK = next-g.base, false
+	if g.end() > next.base {
+		g.size, g.headerOK = next.base-g.base, false
 	}
-	if g.end() == next { // the log has continued there, so it never used what a shortened file has lost
+	if g.end() == next.base { // the log has continued there, so it never used what a shortened file has lost
 		g.lostBytes = 0
 	}
 	return true
+}
+
+// hasValidWrite reports whether a segment begins with a write that no cut has made void.
+func (c *Config) hasValidWrite(g *segment, b *boot) bool {
+	first, pos := make([]byte, block), g.base+block
+	g.read(first, block)
+	m, ok := decodeMark(first, pos, seedOf(c.Cluster, c.Group, c.Replica))
+	return ok && !slices.ContainsFunc(b.cuts, func(x cut) bool { return x.pos <= pos && x.boot > m.boot })
 }
 
 // fileSize returns 0 if the file cannot be opened.
