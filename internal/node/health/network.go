@@ -28,7 +28,7 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 	}
 	if sv.gossipMisses(n.ID) {
 		add(service.Warning, "gossip-blocked", "works, but gossip counts it as failed, so it gets no new replicas, and replace_after "+
-			"would move its replicas away: open its gossip port for TCP and UDP")
+			"would move its replicas away: open its gossip port for TCP and UDP, and give it the others' gossip key and label")
 	}
 	if texts := sv[n.ID].Info.NameProblems; len(texts) > 0 {
 		add(service.Warning, "advertised-name", "cannot follow its advertised name: "+strings.Join(texts, ". "))
