@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -40,7 +42,7 @@ type tokens struct {
 }
 
 // tokenFile is one of the two files. While it can be read, only tokens that it has are valid. While it is unfinished,
-// no new ones are.
+// no new ones are. A missing file counts as an empty one, because deleting a file is a way to revoke its tokens.
 type tokenFile struct {
 	path       string
 	accepted   []string // the tokens of the last finished file
@@ -114,7 +116,8 @@ func (f *tokenFile) read(other *tokenFile) error {
 		return nil
 	}
 	text, err := textfile.Read(f.path, textfile.SecretFileBytesMax)
-	if err != nil {
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	if err != nil && !isMissing {
 		f.seen = nil
 		return fmt.Errorf("%w; the previous tokens stay valid", err)
 	}
@@ -132,6 +135,9 @@ func (f *tokenFile) read(other *tokenFile) error {
 		return !slices.Contains(lines, token) || slices.Contains(other.valid, token)
 	})
 	f.unfinished++
+	if isMissing {
+		return fmt.Errorf("%s is missing, so none of its tokens is valid", f.path)
+	}
 	return fmt.Errorf("%w; only the previous tokens that it still has are valid", err)
 }
 

@@ -1,8 +1,10 @@
 package port
 
 import (
+	"errors"
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/app/config"
@@ -54,7 +56,7 @@ func TestOnlyTokensThatTheFileHasAreValid(t *testing.T) {
 	if problem != "" {
 		t.Errorf("with two good files, status would say %q", problem)
 	}
-	if err := os.Remove(files.ReadonlyTokenFile); err != nil {
+	if err := errors.Join(os.Remove(files.ReadonlyTokenFile), os.Mkdir(files.ReadonlyTokenFile, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	write(t, files.TokenFile, oldToken)
@@ -63,6 +65,34 @@ func TestOnlyTokensThatTheFileHasAreValid(t *testing.T) {
 	if got != [3]string{oldToken, reader} || problem == "" {
 		t.Errorf("with a file that cannot be read: %q, and the problem %q", got, problem)
 	}
+}
+
+func TestDeletingAFileRevokesItsTokens(t *testing.T) {
+	path, got, problem := t.TempDir()+"/admin", [3]string{}, ""
+	k := &tokens{log: slog.New(slog.DiscardHandler), note: func(text string) { problem = text }, set: func(admin, reader, suspended string) error {
+		got = [3]string{admin, reader, suspended}
+		return nil
+	}}
+	if err := errors.Join(k.reload(config.Client{TokenFile: write(t, path, oldToken)}), os.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+	expectAfter := func(looks int, want [3]string) {
+		t.Helper()
+		for range looks {
+			k.look()
+		}
+		if got != want {
+			t.Fatalf("after %d more readings: %q, expected %q", looks, got, want)
+		}
+	}
+	expectAfter(1, [3]string{oldToken}) // it may be between two steps of a replacement
+	expectAfter(1, [3]string{nobody, "", oldToken})
+	expectAfter(rewriteReadings, [3]string{nobody})
+	if !strings.Contains(problem, "is missing") {
+		t.Errorf("status would say %q", problem)
+	}
+	write(t, path, oldToken)
+	expectAfter(2, [3]string{oldToken})
 }
 
 func write(t *testing.T, path, text string) string {
