@@ -7,12 +7,14 @@ package configtext
 
 import (
 	"bytes"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/agext/levenshtein"
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/json"
@@ -58,10 +60,11 @@ func Load(src Sources) (*config.Config, config.Problems) {
 		merge(c, path, []byte(text), &ps)
 	}
 	ofFiles := c.DataDir
-	environment(c, src, &ps)
+	unknown := environment(c, src, &ps)
 	root := c.DataDir
 	c.DataDir = dataDirIn(root, ofFiles)
 	flags(c, src.Flags, &ps)
+	unknownVariables(c, unknown, &ps)
 	expandHomes(c, &ps)
 	if c.DataDir == root && isIn(root, ofFiles) && config.HoldsNode(root) && config.HoldsNode(ofFiles) {
 		ps.Warn(c.Where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
@@ -296,8 +299,8 @@ func schemaOf[T any](prefix string, all []setting[T], labelled []string) (*hcl.B
 	return schema, strings.Join(words, ", ")
 }
 
-// environment applies the DIARCHY_ variables. They override the settings of the files.
-func environment(c *config.Config, src Sources, ps *config.Problems) {
+// environment applies the DIARCHY_ variables. They override the settings of the files. It returns the names of no setting.
+func environment(c *config.Config, src Sources, ps *config.Problems) (unknown []string) {
 	values := map[string]string{}
 	for _, pair := range src.Environ {
 		if name, value, ok := strings.Cut(pair, "="); ok && strings.HasPrefix(name, "DIARCHY_") && !slices.Contains(src.Known, name) {
@@ -312,9 +315,30 @@ func environment(c *config.Config, src Sources, ps *config.Problems) {
 		}
 		delete(values, name)
 	}
-	for name := range values {
-		ps.Warn(config.Place{File: "environment", Name: name}, "no setting has this name; it is ignored")
+	return slices.Sorted(maps.Keys(values))
+}
+
+// unknownVariables refuses a variable that was meant for a setting that nothing else gives: the node would run without its
+// token, or leave its backups unencrypted. Others only get a warning, because scripts and Kubernetes use the prefix too.
+func unknownVariables(c *config.Config, names []string, ps *config.Problems) {
+	for _, name := range names {
+		at := config.Place{File: "environment", Name: name}
+		meant := slices.IndexFunc(nodeSettings, func(s setting[config.Config]) bool {
+			_, isSet := c.Where[s.path]
+			return !isSet && isMisspelt(name, variableName(s.path))
+		})
+		if meant < 0 {
+			ps.Warn(at, "no setting has this name; it is ignored")
+		} else {
+			ps.Add(at, "no setting has this name: write %s, or remove it", variableName(nodeSettings[meant].path))
+		}
 	}
+}
+
+// isMisspelt reports whether two variables differ only by underscores, the word FILE, and one edit for each eight letters.
+func isMisspelt(name, right string) bool {
+	stem := strings.NewReplacer("DIARCHY_", "", "FILE", "", "_", "").Replace
+	return levenshtein.Distance(stem(strings.ToUpper(name)), stem(right), nil) <= len(strings.TrimPrefix(right, "DIARCHY_"))/8
 }
 
 func flags(c *config.Config, flags map[string]string, ps *config.Problems) {

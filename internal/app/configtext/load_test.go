@@ -63,7 +63,7 @@ func TestEnvironmentAndFlagsOverride(t *testing.T) {
 	file := write(t, filepath.Join(dir, "node.hcl"), "name = \"file\"\ndata_dir = \"file\"\nlog { level = \"info\" }\n", 0o600)
 	src := Sources{
 		Paths:   []string{file},
-		Environ: []string{"DIARCHY_NAME=env", "DIARCHY_DATA_DIR=env", "DIARCHY_GOSSIP_JOIN=a:1,b:2", "DIARCHY_ADDR=x", "DIARCHY_GOSIP_BIND=x", "OTHER=1"},
+		Environ: []string{"DIARCHY_NAME=env", "DIARCHY_DATA_DIR=env", "DIARCHY_GOSSIP_JOIN=a:1,b:2", "DIARCHY_ADDR=x", "DIARCHY_COLOUR=x", "OTHER=1"},
 		Known:   []string{"DIARCHY_ADDR"},
 		Flags:   map[string]string{"name": "flag", "gossip-bootstrap-expect": "5", "insecure": "true"},
 	}
@@ -74,7 +74,7 @@ func TestEnvironmentAndFlagsOverride(t *testing.T) {
 	if c.Name != "flag" || c.DataDir != "env" || len(c.Gossip.Join) != 2 || c.Gossip.BootstrapExpect != 5 || !c.Insecure || c.Log.Level != "info" {
 		t.Fatalf("overridden to %+v", c)
 	}
-	if len(ps) != 1 || !strings.Contains(ps[0].String(), "environment DIARCHY_GOSIP_BIND: warning: no setting has this name") {
+	if len(ps) != 1 || !strings.Contains(ps[0].String(), "environment DIARCHY_COLOUR: warning: no setting has this name") {
 		t.Fatalf("a variable that nothing reads: %v", ps)
 	}
 	src.Environ, src.Flags = []string{"DIARCHY_GOSSIP_BOOTSTRAP_EXPECT=many"}, map[string]string{"insecure": "perhaps", "peer-bind": "nowhere"}
@@ -187,6 +187,29 @@ func TestAnEmptyVariableKeepsTheZone(t *testing.T) {
 	for value, want := range map[string]string{"": "file", "env": "env"} {
 		if c, ps := Load(Sources{Paths: []string{file}, Environ: []string{"DIARCHY_ZONE=" + value}}); c.Zone != want || len(ps) > 0 {
 			t.Errorf("with %q the zone is %q, want %q; problems: %v", value, c.Zone, want, ps)
+		}
+	}
+}
+
+func TestMisspeltVariableIsRefused(t *testing.T) {
+	for name, meant := range map[string]string{
+		"DIARCHY_BACKUP_RECIPIENT":       "DIARCHY_BACKUP_RECIPIENTS",
+		"DIARCHY_BACKUP_RECIPIENTS_FILE": "DIARCHY_BACKUP_RECIPIENTS",
+		"DIARCHY_BACKUP_CONTINOUS":       "DIARCHY_BACKUP_CONTINUOUS",
+		"DIARCHY_CLIENT_TOKEN":           "DIARCHY_CLIENT_TOKEN_FILE",
+		"DIARCHY_CLIENT_TOKENFILE":       "DIARCHY_CLIENT_TOKEN_FILE",
+		"DIARCHY_CLIENT_TOKENS_FILE":     "DIARCHY_CLIENT_TOKEN_FILE",
+		"DIARCHY_DATADIR":                "DIARCHY_DATA_DIR",
+		"DIARCHY_GOSSIP_ENCRYPT":         "", // a flag gives that setting
+		"DIARCHY_HOME":                   "",
+		"DIARCHY_BACKUP_DIR":             "",
+		"DIARCHY_PORT":                   "", // Kubernetes sets these for services
+		"DIARCHY_CLIENT_PORT":            "",
+		"DIARCHY_PEER_SERVICE_HOST":      "",
+	} {
+		_, ps := Load(Sources{Environ: []string{name + "=x"}, Flags: map[string]string{"gossip-encrypt-file": "gossip.key"}})
+		if len(ps) != 1 || ps[0].Warning != (meant == "") || !strings.Contains(ps[0].Message, meant) {
+			t.Errorf("%s, which means %q: %v", name, meant, ps)
 		}
 	}
 }
