@@ -21,7 +21,8 @@ type copiedRecord struct {
 func (s *shared) loadCopied() {
 	var r copiedRecord
 	if err := storage.ReadJSON(s.dataDir.FS, s.dataDir.Path(copiedFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("cannot read whether this replica's state is a copy: it counts as its own", "err", err)
+		s.log.Warn("cannot read whether this replica's state is a copy: it counts as one", "err", err)
+		r.Position = s.source.status().Last
 	}
 	s.checker.copiedAt.Store(uint64(r.Position))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // A fileMachine is a sumMachine like a database. Its faults are files in its directory, so they end when that does.
@@ -390,6 +391,11 @@ func TestOperatorsChoiceAmongStatesKeepsTheOtherFile(t *testing.T) {
 }
 
 func TestACopyOfAWrongStateDoesNotOutvoteTheTrueOne(t *testing.T) {
+	rebuild := func(t *testing.T, c *checkedTrio) {
+		leader := c.trio[0]
+		leader.mustAdd(1, service.Session{})
+		leader.must(leader.g.Rebuild(t.Context(), "c", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "c") }))
+	}
 	for name, copyState := range map[string]func(*testing.T, *checkedTrio){
 		"by the engine": func(t *testing.T, c *checkedTrio) {
 			leader, third := c.trio[0], c.trio[2]
@@ -402,10 +408,12 @@ func TestACopyOfAWrongStateDoesNotOutvoteTheTrueOne(t *testing.T) {
 			leader.must(err)
 			third.engine.Install(rep.Position, leader.engine.Snap)
 		},
-		"by a rebuild": func(t *testing.T, c *checkedTrio) {
-			leader := c.trio[0]
-			leader.mustAdd(1, service.Session{})
-			leader.must(leader.g.Rebuild(t.Context(), "c", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "c") }))
+		"by a rebuild": rebuild,
+		"whose record is damaged": func(t *testing.T, c *checkedTrio) {
+			rebuild(t, c)
+			synctest.Wait()
+			dir := c.trio[2].g.a.dataDir
+			c.trio[2].must(storage.WriteJSON(dir.FS, dir.Path(copiedFile), "no record"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
