@@ -61,11 +61,12 @@ var ErrConfigurationStore = errors.New("raftfsm: the FSM is a raft.Configuration
 	"remove StoreConfiguration and read membership from the group's status")
 
 type machine struct {
-	fsm       raft.FSM
-	batching  raft.BatchingFSM // nil if the FSM does not implement it
-	o         Options
-	claim     *reuse.Claim // set by Open
-	isRefused bool         // by Open: the FSM is not this machine's to close
+	fsm         raft.FSM
+	batching    raft.BatchingFSM // nil if the FSM does not implement it
+	o           Options
+	encodesJSON bool         // Options.EncodeResult was nil
+	claim       *reuse.Claim // set by Open
+	isRefused   bool         // by Open: the FSM is not this machine's to close
 }
 
 // New returns a machine that runs f. No raft.Raft may use f at the same time. If f is a
@@ -82,11 +83,12 @@ func New(f raft.FSM, o Options) (fsm.Machine, error) {
 	if _, ok := f.(raft.ConfigurationStore); ok {
 		return nil, ErrConfigurationStore
 	}
-	if o.EncodeResult == nil {
+	encodesJSON := o.EncodeResult == nil
+	if encodesJSON {
 		o.EncodeResult = EncodeResult
 	}
 	batching, _ := f.(raft.BatchingFSM)
-	return &machine{fsm: f, batching: batching, o: o}, nil
+	return &machine{fsm: f, batching: batching, o: o, encodesJSON: encodesJSON}, nil
 }
 
 func (m *machine) Open(ctx context.Context) (fsm.Opened, error) {
@@ -98,7 +100,10 @@ func (m *machine) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	return fsm.Opened{
 		Name: m.o.Name, Version: m.o.Version, Commands: m.o.Commands, Queries: m.o.Queries,
-		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.o.CanonicalSnapshots, RejectionsChangeState: m.o.RejectionsChangeState},
+		Capabilities: fsm.Capabilities{
+			CanonicalSnapshots: m.o.CanonicalSnapshots, RejectionsChangeState: m.o.RejectionsChangeState,
+			Seeded: true, // see result
+		},
 	}, nil
 }
 
@@ -112,7 +117,7 @@ func (m *machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 	}
 	if m.batching == nil {
 		for i := range logs {
-			results[i] = m.result(m.fsm.Apply(&logs[i]))
+			results[i] = m.result(m.fsm.Apply(&logs[i]), b.Seed)
 		}
 		return nil
 	}
@@ -128,7 +133,7 @@ func (m *machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 		return fmt.Errorf("raftfsm: ApplyBatch returned %d results for %d commands", len(answers), len(logs))
 	}
 	for i, a := range answers {
-		results[i] = m.result(a)
+		results[i] = m.result(a, b.Seed)
 	}
 	return nil
 }

@@ -110,6 +110,37 @@ func TestResults(t *testing.T) {
 	}
 }
 
+func TestErrorInAFieldRejectsTheCommand(t *testing.T) {
+	type response struct {
+		N     int
+		err   error
+		items []error
+	}
+	const rejection = "raftfsm: the FSM returned an error in (*raftfsm_test.response).err: to get its text, set Options.EncodeResult"
+	for name, x := range map[string]struct {
+		returned *response
+		options  raftfsm.Options
+		seed     fsm.Seed
+		err      string
+	}{
+		"an error":                 {returned: &response{err: io.EOF}, seed: fsm.Seed{1}, err: rejection},
+		"none":                     {returned: &response{N: 1}, seed: fsm.Seed{1}},
+		"that of one item":         {returned: &response{items: []error{io.EOF}}, seed: fsm.Seed{1}},
+		"an encoding of one's own": {returned: &response{err: io.EOF}, seed: fsm.Seed{1}, options: raftfsm.Options{EncodeResult: json.Marshal}},
+		"an earlier release's log": {returned: &response{err: io.EOF}},
+	} {
+		m, r := start(t, returning(x.returned), x.options), make([]fsm.Result, 1)
+		opened, err := m.Open(t.Context())
+		if err != nil || !opened.Capabilities.Seeded {
+			t.Fatalf("it would get no seed: %+v, %v", opened.Capabilities, err)
+		}
+		err = m.Apply(t.Context(), fsm.Batch{Entries: []fsm.Entry{{Index: 1}}, Seed: x.seed}, r)
+		if err = errors.Join(err, m.Close()); err != nil || r[0].Err != x.err {
+			t.Errorf("%s: %+v, %v", name, r[0], err)
+		}
+	}
+}
+
 // An FSM may return a buffer that it reuses for the next command.
 func TestResultIsCopied(t *testing.T) {
 	buffer := make([]byte, 1)
@@ -320,7 +351,7 @@ func TestRestoreRefusesAnotherMachine(t *testing.T) {
 func TestOpenQueryClose(t *testing.T) {
 	closing := errors.New("closing")
 	m := start(t, newWords(), raftfsm.Options{Name: "words", Version: "3", Close: func() error { return closing }})
-	if o, err := m.Open(t.Context()); err != nil || o.Name != "words" || o.Version != "3" || o.Capabilities != (fsm.Capabilities{}) {
+	if o, err := m.Open(t.Context()); err != nil || o.Name != "words" || o.Version != "3" || o.Capabilities != (fsm.Capabilities{Seeded: true}) {
 		t.Errorf("Open: %+v, %v", o, err)
 	}
 	if _, err := m.Query(t.Context(), fsm.Query{}); !errors.Is(err, fsm.ErrUnsupported) {

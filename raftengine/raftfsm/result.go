@@ -12,7 +12,11 @@ import (
 
 // result converts the FSM's return value: nil to an empty answer, an error to an application
 // error, and everything else with EncodeResult.
-func (m *machine) result(returned any) fsm.Result {
+//
+// An FSM often returns its error in a field of a struct. If the default encoding drops that, the command is rejected too.
+// Earlier releases reported a success, and a replay must give the same results. So this applies only with a seed, which a
+// group gets when it is created with this release's machine, or upgraded to it.
+func (m *machine) result(returned any, seed fsm.Seed) fsm.Result {
 	switch v := returned.(type) {
 	case nil:
 		return fsm.Result{}
@@ -25,6 +29,11 @@ func (m *machine) result(returned any) fsm.Result {
 	value, err := m.o.EncodeResult(returned)
 	if err != nil {
 		return refused(err)
+	}
+	if m.encodesJSON && !seed.IsZero() {
+		if path, found := outcome.DroppedField(returned); found {
+			return refused(fmt.Errorf("raftfsm: the FSM returned an error in (%T)%s: to get its text, set Options.EncodeResult", returned, path))
+		}
 	}
 	return fsm.Result{Value: value}
 }
@@ -51,7 +60,8 @@ func refused(err error) fsm.Result {
 // function or NaN, it returns an error that names the type.
 //
 // JSON drops unexported fields, and writes most errors as {}. A result with such an error needs its
-// own Options.EncodeResult: EncodeResult logs a warning, and 'diarchy plugin verify' fails.
+// own Options.EncodeResult: EncodeResult logs a warning, and 'diarchy plugin verify' fails. If that option is nil, an
+// error in a field also rejects the command.
 func EncodeResult(result any) ([]byte, error) {
 	switch v := result.(type) {
 	case []byte:

@@ -36,12 +36,21 @@ func WarnIfDropsError(result any, remedy string) {
 	if last := warnedAt.Load(); last != nil && now.Sub(*last) < warnEvery || !warnedAt.CompareAndSwap(last, &now) {
 		return
 	}
-	message := fmt.Sprintf("JSON has dropped the error in (%T)%s, so the caller sees a success: %s", result, path, remedy)
+	message := fmt.Sprintf("JSON has dropped the error in (%T)%s, so the caller cannot see it: %s", result, path, remedy)
 	cmp.Or(Log.Load(), slog.Default()).Warn(message, CheckKey, DroppedErrors)
 }
 
+// DroppedField returns the path, such as ".err", of a field whose non-nil error the JSON of a result lacks. It ignores the
+// elements of collections: their errors are not the whole result's, and the order of a map differs between replicas.
+func DroppedField(result any) (path string, found bool) {
+	return (&search{skipsElements: true}).find(reflect.ValueOf(result), false)
+}
+
 // A search ends after valuesMax values. That bounds its cost, and ends a cycle in a field that another one hides from JSON.
-type search struct{ visited int }
+type search struct {
+	visited       int
+	skipsElements bool
+}
 
 const valuesMax = 10_000
 
@@ -76,7 +85,7 @@ func (s *search) find(v reflect.Value, isHidden bool) (path string, found bool) 
 			return s.find(v.Elem(), false)
 		}
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if !isHidden || infoOf(v.Type().Elem()).isError {
+		if !s.skipsElements && (!isHidden || infoOf(v.Type().Elem()).isError) {
 			return s.findInElements(v, isHidden)
 		}
 	}
