@@ -261,7 +261,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintln(w, s.Eras)
 	}
 	if h := s.Health; h != nil && h.Serves {
-		fmt.Fprintf(w, "voters that work: %s; the group survives %s\n", votersText(*h), survivesText(*h))
+		fmt.Fprintf(w, "voters that work: %s; failure tolerance: %s\n", votersText(*h), survivesText(*h))
 	} else if h != nil {
 		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
 	}
