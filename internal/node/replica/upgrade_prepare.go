@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -91,10 +92,26 @@ func (u *upgrader) prepare(to codec.Successor, since engine.Position, check bool
 		why = budget.Upgrade
 	}
 	s := newCandidate(u.launcher.Begin(u.ctx, why), statefile.ActiveMachine{Name: to.Machine, Since: since, Seed: to.Seed})
+	spec := instance.Spec{Version: to.Machine, Succeeds: u.opened.Name, Bytes: u.stateBytes(to), Since: since}
+	start := func() (*instance.Instance, error) { return s.job.Start(spec) }
+	// It starts during the capture. Not so for a replay, which needs the job, or before a database's pages are known to fit.
+	var starting sync.WaitGroup
+	if !to.Replays && !u.opened.Capabilities.SQL {
+		var early *instance.Instance
+		var failure error
+		starting.Go(func() { early, failure = s.job.Start(spec) })
+		start = func() (*instance.Instance, error) {
+			starting.Wait()
+			return early, failure
+		}
+	}
 	state, err := u.stateFor(s.job, to, since, check)
 	if err != nil { // the state machine gives no state
 		leave()
-		s.finish(err)
+		go func() {
+			starting.Wait()
+			s.finish(err)
+		}()
 		if u.machine == nil {
 			u.discard(s)
 			return nil, err
@@ -106,7 +123,7 @@ func (u *upgrader) prepare(to codec.Successor, since engine.Position, check bool
 		if !to.Replays {
 			s.state = w.Info
 		}
-		s.Instance, err = s.job.Start(instance.Spec{Version: to.Machine, Succeeds: w.Info.MachineName, Bytes: u.stateBytes(to), Since: since})
+		s.Instance, err = start()
 		if err != nil {
 			return err
 		}

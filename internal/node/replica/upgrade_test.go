@@ -109,6 +109,28 @@ func TestUpgradeAndReplay(t *testing.T) {
 	}
 }
 
+// Commands wait for both, so neither may wait for the other.
+func TestNewMachineStartsDuringTheCapture(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newTwoVersions(t, func(r *rig) { r.cfg.Dir = "" })
+		v.expectAdd(1, 1)
+		capturing, endCapture := v.shared.block("snapshot", false)
+		opening, endOpen := v.second.block("open", false)
+		upgraded := make(chan error)
+		go func() { upgraded <- v.upgrade() }()
+		synctest.Wait()
+		if len(capturing) == 0 || len(opening) == 0 {
+			t.Errorf("%d captures and %d starts are under way", len(capturing), len(opening))
+		}
+		endCapture()
+		endOpen()
+		if err := <-upgraded; err != nil {
+			t.Fatal(err)
+		}
+		v.expectAdd(1, 3)
+	})
+}
+
 // An upgrade that fails on the leader must not change the machine. A later replay of the log
 // must not change it either.
 func TestFailedUpgradeChangesNothing(t *testing.T) {
