@@ -17,7 +17,7 @@ type UpgradeOptions struct {
 	Replay     bool
 	AcceptFrom uint64
 	// AllowDowngrade accepts that a migration may run twice. Without it, the error has CodeInvalid if the new machine
-	// reports a version that has written the group's state before, or a lower one.
+	// reports a version that has written the group's state before, or a lower one, or any other after a downgrade.
 	AllowDowngrade bool
 	// Deprecated: It has no effect. A downgrade is refused unless AllowDowngrade is set.
 	RefuseDowngrade bool

@@ -38,7 +38,8 @@ Without --timeout, an upgrade may take as long as it makes progress. Run the com
 finish an interrupted one.
 
 A version that has written the group's state before, or a lower one, needs --allow-downgrade,
-also with --back, because a migration could run twice. SQLite needs no flag.
+also with --back, because a migration could run twice. So does the first new version after
+a downgrade. SQLite needs no flag.
 
 Each node runs a build only if its deploy.signers_file allows the key for the program's name.
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.

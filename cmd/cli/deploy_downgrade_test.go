@@ -109,6 +109,7 @@ func TestIntendedDowngrade(t *testing.T) {
 	withWalletInGo(t, func(m *mall) {
 		m.expect("deploy --back --group wallet --allow-downgrade", "version 1")
 		m.deploy("2", "--group wallet", "failure: .*"+refusedReturn)
+		m.deploy("3", "--group wallet", `failure: .*gone back from version "2".*--allow-downgrade`)
 		m.expect(`propose wallet {"pay":{"Amount":0}}`, `\b700\n`)
 		m.deploy("2", "--group wal* --allow-downgrade", "1 upgraded")
 		m.expect("group upgrade wallet --plugin wallet@1 --allow-downgrade", "version 1")

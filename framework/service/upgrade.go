@@ -16,7 +16,7 @@ type UpgradeOptions struct {
 	Replay     bool
 	AcceptFrom uint64
 	// AllowDowngrade accepts that a migration may run twice. Without it, the trial fails with ErrInvalid if the new
-	// fsm.Opened.Version has written the group's state before, or is lower than one that has.
+	// fsm.Opened.Version has written the group's state before, is lower than one that has, or follows a downgrade.
 	AllowDowngrade bool
 }
 

@@ -27,7 +27,8 @@ func (w Writers) Before(latest string) Writers {
 }
 
 // CheckNext returns an error if giving the state to a version could make a migration run twice. That is so for a version that
-// has written it before, and for one that is lower than any of those. The latest may always follow itself.
+// has written it before, for one that is lower than any of those, and for every version after a downgrade. The latest may
+// always follow itself.
 func (w Writers) CheckNext(next string) error {
 	if len(w) == 0 || w[len(w)-1] == next {
 		return nil
@@ -39,6 +40,11 @@ func (w Writers) CheckNext(next string) error {
 	}
 	if slices.Contains(w, next) {
 		return fmt.Errorf("version %q has written the group's state before version %q did, so a migration could run twice", next, w[len(w)-1])
+	}
+	for _, v := range slices.Backward(w) {
+		if latest := w[len(w)-1]; IsDowngrade(v, latest) {
+			return fmt.Errorf("the group has gone back from version %q to %q, so version %q could run a migration twice", v, latest, next)
+		}
 	}
 	return nil
 }

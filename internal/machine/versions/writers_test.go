@@ -16,6 +16,8 @@ func TestCheckNext(t *testing.T) {
 		{"2", "1", `older than version "2"`},
 		{"3 1", "2", `older than version "3"`},
 		{"3 9071523", "2", `older than version "3"`},
+		{"1 2 1", "3", `gone back from version "2" to "1"`},
+		{"1 2 1 3", "4", ""},
 		{"1 2 1", "2", `before version "1"`},
 		{"2027.1 2027.2", "2027.1", `before version "2027.2"`},
 		{" blue", "", `before version "blue"`},
