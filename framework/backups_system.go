@@ -35,12 +35,12 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.Rest
 	}
 	n.catalogue.Renew(ctx)
 	v := n.views.Get()
-	if was, is := old.FeatureLevel(), v.State.FeatureLevel(); was > is {
-		return rep, engine.ErrInvalid.Because("the backup is at feature level %d and the cluster at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", was, is)
-	}
 	withAccess, err := restoresAccess(v.State, old, o.Access)
 	if err != nil {
 		return rep, err
+	}
+	if was, is := old.FeatureLevel(), v.State.FeatureLevel(); was > is {
+		return rep, engine.ErrInvalid.Because("the backup is at feature level %d and the cluster at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", was, is)
 	}
 	rep, done := info.SnapshotReport, &service.CatalogueReport{}
 	rep.Catalogue = done
@@ -97,6 +97,9 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group, repor
 		err := n.CheckSpec(spec)
 		if err == nil {
 			err = n.checkLevelOf(spec)
+		}
+		if err == nil && service.IsDeployed(spec.Machine) && v.State.Program(spec.Name, spec.Machine) == nil {
+			err = catalogue.NotDeployed(spec.Name, spec.Machine)
 		}
 		if err == nil && len(spec.Nodes) == 0 && len(live) < spec.Replicas {
 			err = catalogue.TooFewNodes(spec, len(live))

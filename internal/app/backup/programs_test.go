@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -59,6 +60,39 @@ func TestBackupHasTheProgramThatWroteIt(t *testing.T) {
 		if err != nil || results(out) != "system restored, orders restored" || c.groups["orders"].Machine != second || c.state("orders") != "state of orders" {
 			t.Errorf("got %v, %v; orders is %+v", out, err, c.groups["orders"])
 		}
+	}
+}
+
+// guardedCluster answers a restore of the system group as a node does: it asks for --access, and then for a program.
+type guardedCluster struct {
+	*cluster
+	needs string
+}
+
+func (c guardedCluster) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	switch {
+	case group == service.SystemGroup && o.Access == nil:
+		return service.SnapshotReport{}, engine.ErrConflict.Because("add --access")
+	case c.programs[c.needs] == nil:
+		return service.SnapshotReport{}, engine.ErrInvalid.Because("the program is not deployed")
+	}
+	return c.cluster.Restore(ctx, group, r, o)
+}
+
+func TestRefusedRestoreDeploysNothing(t *testing.T) {
+	old := newCluster("orders")
+	c := guardedCluster{newCluster(), old.run("first")}
+	var buf bytes.Buffer
+	mustSave(t, old, &buf, SaveOptions{})
+	o := RestoreOptions{TempDir: t.TempDir()}
+	_, err := Restore(t.Context(), c, bytes.NewReader(buf.Bytes()), o)
+	if !errors.Is(err, engine.ErrConflict) || len(c.programs) > 0 {
+		t.Errorf("without --access: %v, and the cluster has %d programs", err, len(c.programs))
+	}
+	o.Access = new(true)
+	out, err := Restore(t.Context(), c, bytes.NewReader(buf.Bytes()), o)
+	if err != nil || results(out) != "system restored, orders restored" {
+		t.Errorf("with --access: %v, %v", out, err)
 	}
 }
 

@@ -380,9 +380,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (at service.To
 // cluster. It changes nothing else. If restoreSystem fails without setting r.refused, the method "restore" still
 // creates each missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
-	r.deployMissing(ctx)
-	// The new groups refuse commands until they are loaded. The previous release does that only with OnlyEmpty.
-	rep, err := r.load(ctx, service.SystemGroup, archive, true)
+	rep, err := r.loadSystem(ctx, archive)
 	if errors.Is(err, engine.ErrConflict) {
 		r.refused = err
 	}
@@ -410,8 +408,34 @@ func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome 
 	return Outcome{Name: service.SystemGroup, Result: Restored, Why: strings.Join(done, "; ")}
 }
 
+// loadSystem first tries without the programs of the missing groups, so that a refused restore has deployed none.
+func (r *restorer) loadSystem(ctx context.Context, archive *os.File) (rep service.SnapshotReport, err error) {
+	// The new groups refuse commands until they are loaded. The previous release does that only with OnlyEmpty.
+	const onlyEmpty = true
+	noAnswer := r.retry(ctx, func() error {
+		rep, err = r.loadOnce(ctx, service.SystemGroup, archive, onlyEmpty)
+		if err != nil && isTransient(err) {
+			return err
+		}
+		return nil
+	})
+	if err == nil || noAnswer != nil || errors.Is(err, engine.ErrConflict) {
+		return rep, err
+	}
+	r.deployMissing(ctx)
+	return r.load(ctx, service.SystemGroup, archive, onlyEmpty)
+}
+
 // load replaces a group's state.
 func (r *restorer) load(ctx context.Context, group string, archive *os.File, onlyEmpty bool) (rep service.SnapshotReport, err error) {
+	err = r.retry(ctx, func() error {
+		rep, err = r.loadOnce(ctx, group, archive, onlyEmpty)
+		return err
+	})
+	return rep, err
+}
+
+func (r *restorer) loadOnce(ctx context.Context, group string, archive *os.File, onlyEmpty bool) (service.SnapshotReport, error) {
 	o := service.RestoreOptions{OnlyEmpty: onlyEmpty, AnyVersion: r.AnyVersion, AcceptLoss: r.AcceptLoss}
 	if group == service.SystemGroup {
 		o.Access, o.InheritAccess = r.Access, r.InheritAccess
@@ -419,14 +443,10 @@ func (r *restorer) load(ctx context.Context, group string, archive *os.File, onl
 	if r.As != "" {
 		o.FromGroup = r.Only[0]
 	}
-	err = r.retry(ctx, func() error {
-		if _, err := archive.Seek(0, io.SeekStart); err != nil {
-			return err
-		}
-		rep, err = r.Restore(ctx, group, archive, o)
-		return err
-	})
-	return rep, err
+	if _, err := archive.Seek(0, io.SeekStart); err != nil {
+		return service.SnapshotReport{}, err
+	}
+	return r.Restore(ctx, group, archive, o)
 }
 
 // retry calls f until it succeeds, fails for good, or LeaderWait has passed.
