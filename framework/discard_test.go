@@ -61,6 +61,18 @@ func TestGroupWithDataRefusesAnotherGroupsBackup(t *testing.T) {
 	})
 }
 
+func TestGroupThatAwaitsARestoreRefusesAnotherGroupsBackup(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup := g.backUp()
+		_, err := g.leader.CreateGroup(g.ctx(time.Minute), service.GroupSpec{Name: "lost", Machine: "builtin:notes", Replicas: 3, ForRestore: true})
+		g.must(err)
+		_, err = g.restoreWith("lost", backup, service.RestoreOptions{})
+		g.expectRefusal(err, "--from-group notes")
+		_, err = g.restoreWith("lost", backup, service.RestoreOptions{FromGroup: "notes"})
+		g.must(err)
+	})
+}
+
 func TestFirstCommandDuringTheTrialStopsAnotherGroupsBackup(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		backup := g.backUp()

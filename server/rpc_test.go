@@ -258,9 +258,11 @@ func TestSnapshotStreams(t *testing.T) {
 		_ = s.Send(&pb.RestoreSnapshotRequest{Chunk: b[len(b)/2:], Complete: complete})
 		return s.CloseAndReceive()
 	}
-	_, err = restore("orders", archive[:len(archive)/2], false)
-	if _, d := detail(t, err); d.Code != pb.CodeInvalid {
-		t.Errorf("an incomplete backup: %v", err)
+	for _, sent := range [][]byte{archive[:len(archive)/2], archive} {
+		_, err = restore("orders", sent, false)
+		if _, d := detail(t, err); d.Code != pb.CodeInvalid {
+			t.Errorf("%d of %d bytes, and no last message: %v", len(sent), len(archive), err)
+		}
 	}
 	_, err = restore("nobody", archive, true)
 	if _, d := detail(t, err); d.Code != pb.CodeNoSuchGroup {

@@ -9490,15 +9490,14 @@ type RestoreSnapshotRequest struct {
 	// In the first message.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Chunk []byte `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	// Set in the last message. If the stream ends before the backup does, nothing is restored. Once
-	// the whole backup has arrived, the restore may happen even without this field.
+	// Set in the last message. If the stream ends without it, nothing is restored.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// In the first message: refuse (conflict) if the group has executed a command.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
 	// In the first message: restore even if another version of the machine wrote the backup.
 	AnyVersion bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
-	// In the first message: the group that the backup is of. A group with data refuses (conflict) another
-	// group's backup without it.
+	// In the first message: the group that the backup is of. A group that has data or awaits a restore
+	// refuses (conflict) another group's backup without it.
 	FromGroup string `protobuf:"bytes,6,opt,name=from_group,json=fromGroup,proto3" json:"from_group,omitempty"`
 	// In the first message: restore even if the present state cannot be saved first.
 	AcceptLoss bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`

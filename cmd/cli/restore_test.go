@@ -53,6 +53,17 @@ func TestRestoreNamesTheFlagThatItNeeds_extended(t *testing.T) {
 	expect(0, "cached", "kv get a --group cache")
 }
 
+func TestCatalogueIsNotRestoredWithoutItsPrograms(t *testing.T) {
+	withWalletInGo(t, func(m *mall) {
+		m.expect("group snapshot save system "+m.dir+"/system", "")
+		m.expect("backup save "+m.dir+"/all", "")
+		m.expect("group destroy wallet --confirm wallet", "destroyed")
+		m.expect("group snapshot restore system "+m.dir+"/system --confirm system", "failure: .*deploy.*nothing was changed")
+		m.expect("backup restore "+m.dir+"/all", "created wallet")
+		m.expect(`propose wallet {"pay":{"Amount":0}}`, `\b700\n`)
+	})
+}
+
 func TestGroupForARestoreAwaitsIt_extended(t *testing.T) {
 	expect := restoreScript(t, "raft")
 	expect(0, "", "kv put a saved --group orders")
@@ -60,7 +71,7 @@ func TestGroupForARestoreAwaitsIt_extended(t *testing.T) {
 	for group, how := range map[string]string{"plain": "", "copied": " --from orders"} {
 		expect(0, "", "group create "+group+" --replicas 1 --for-restore"+how)
 		expect(1, "has not loaded the data", "kv put a early --timeout 3s --group "+group)
-		expect(0, "is restored", "group snapshot restore "+group+" DIR/orders --confirm "+group)
+		expect(0, "is restored", "group snapshot restore "+group+" DIR/orders --from-group orders --confirm "+group)
 		expect(0, "saved", "kv get a --group "+group)
 	}
 }

@@ -199,8 +199,8 @@ func snapshotRestoreCommand() *cobra.Command {
 			"sessions end, and its history gets a new id. Repeat the group's name to confirm.\n" +
 			"With - as FILE, the backup comes from standard input.\n\n" +
 			"The leader first saves the present state, and refuses commands meanwhile. If it cannot,\n" +
-			"the restore needs --i-accept-loss. A group that has data takes another group's backup\n" +
-			"only with --from-group.\n\n" +
+			"the restore needs --i-accept-loss. A group that has data, or awaits a restore, takes\n" +
+			"another group's backup only with --from-group.\n\n" +
 			"A backup of the group system has the list of all groups. Restoring it creates the groups\n" +
 			"that the cluster lacks, and changes nothing else. They refuse commands and reads until\n" +
 			"you restore their own backups.\n" +

@@ -9,8 +9,8 @@ type RestoreOptions struct {
 	// of a newer version than the group's is refused with ErrUnsupported, and so is one whose
 	// version cannot be compared with the group's.
 	AnyVersion bool
-	// FromGroup names the group that the backup is of. A group with data refuses another group's backup without it,
-	// and every group refuses a backup that does not match it. The error is ErrConflict.
+	// FromGroup names the group that the backup is of. A group that has data or awaits a restore refuses another
+	// group's backup without it, and every group refuses a backup that does not match it. The error is ErrConflict.
 	FromGroup string
 	// AcceptLoss restores even if the leader cannot save the present state first. Without it, that is ErrConflict.
 	AcceptLoss bool

@@ -291,11 +291,18 @@ func (r *Restore) checkSource(g *Group) error {
 		return engine.ErrConflict.Because("the backup has imported data, and is not of group %.200q; nothing was changed", named)
 	case named != "" && named != r.source:
 		return engine.ErrConflict.Because("the backup is of group %.200q, not of %.200q; nothing was changed", r.source, named)
-	case named == "" && r.source != "" && r.source != name && !r.Options.OnlyEmpty && hasExecuted(g.a.shared):
-		return engine.ErrConflict.Because("the backup is of group %.200q, and group %q has data; nothing was changed. "+
-			"If you mean this backup, add --from-group %.200[1]s (API: from_group)", r.source, name)
+	case named != "", r.source == "", r.source == name, r.Options.OnlyEmpty:
+	case hasExecuted(g.a.shared):
+		return errOtherSource(r.source, name, "has data")
+	case g.a.awaitsRestore(): // its clients and access rules are those of the data that it awaits
+		return errOtherSource(r.source, name, "awaits its own")
 	}
 	return nil
+}
+
+func errOtherSource(source, group, why string) error {
+	return engine.ErrConflict.Because("the backup is of group %.200q, and group %q %s; nothing was changed. "+
+		"If you mean this backup, add --from-group %.200[1]s (API: from_group)", source, group, why)
 }
 
 // Commit is [Group.RestoreStaged], but first saves the state that it discards. It returns ErrConflict if it cannot,

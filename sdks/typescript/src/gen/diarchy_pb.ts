@@ -4796,8 +4796,7 @@ export type RestoreSnapshotRequest = Message<"diarchy.v1.RestoreSnapshotRequest"
   chunk: Uint8Array;
 
   /**
-   * Set in the last message. If the stream ends before the backup does, nothing is restored. Once
-   * the whole backup has arrived, the restore may happen even without this field.
+   * Set in the last message. If the stream ends without it, nothing is restored.
    *
    * @generated from field: bool complete = 3;
    */
@@ -4818,8 +4817,8 @@ export type RestoreSnapshotRequest = Message<"diarchy.v1.RestoreSnapshotRequest"
   anyVersion: boolean;
 
   /**
-   * In the first message: the group that the backup is of. A group with data refuses (conflict) another
-   * group's backup without it.
+   * In the first message: the group that the backup is of. A group that has data or awaits a restore
+   * refuses (conflict) another group's backup without it.
    *
    * @generated from field: string from_group = 6;
    */

@@ -30,6 +30,8 @@ const (
 	payloadFile  = "payload.bin"
 	sumsFile     = "SHA256SUMS"
 	metaBytesMax = 1 << 20
+	// paddingBytesMax is how much is read after the archive's last file.
+	paddingBytesMax = 1 << 20
 )
 
 // BackupInfo describes an archive.
@@ -104,6 +106,11 @@ func readBackup(r io.Reader, payload, state io.Writer) (_ BackupInfo, head Info,
 	}
 	if checksums(metaJSON, hash[:]) != string(sums) {
 		return meta.BackupInfo, head, hash, codec.Damaged("the backup's checksums do not match")
+	}
+	// A sender may give up after its last byte. It then takes the backup as not delivered.
+	_, err = io.Copy(io.Discard, io.LimitReader(r, paddingBytesMax))
+	if err != nil {
+		return meta.BackupInfo, head, hash, err
 	}
 	return meta.BackupInfo, head, hash, nil
 }
