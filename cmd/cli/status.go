@@ -131,12 +131,12 @@ func printProblems(w io.Writer, problems []service.Problem) {
 	}
 }
 
-// oneLine shortens a problem's text, which may quote a state machine at any length.
+// oneLine shortens a problem's text, which may quote a state machine at any length. It keeps the end, which has the advice.
 func oneLine(text string) string {
-	const most = 300
+	const first, last = 300, 450
 	r := []rune(strings.Join(strings.Fields(text), " "))
-	if len(r) > most {
-		return string(r[:most]) + " …"
+	if len(r) > first+last {
+		return string(r[:first]) + " … " + string(r[len(r)-last:])
 	}
 	return string(r)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
 
@@ -27,5 +28,14 @@ func TestStatusText(t *testing.T) {
 	text := out.String()
 	if strings.Count(text, long) != 2 || strings.Index(text, "\nn2 ") > strings.Index(text, "\nn3 ") || !strings.Contains(text, "state machine: 7 9\n") {
 		t.Errorf("the status is\n%s", text)
+	}
+}
+
+func TestLongProblemKeepsItsAdvice(t *testing.T) {
+	const cause, advice = "replica n2 has stopped: ", "; 'diarchy group replace orders n2 n2' gives them up for a new copy from the others"
+	var out bytes.Buffer
+	printProblems(&out, []service.Problem{{Name: "stopped", Text: cause + strings.Repeat("a line of a stack\n", 1000) + advice}})
+	if text := out.String(); !strings.Contains(text, cause) || !strings.Contains(text, advice) || len(text) > 1000 {
+		t.Errorf("the problem is\n%s", text)
 	}
 }
