@@ -79,7 +79,7 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.DiskHangs
 	case follows && leader.Followers[s.Node].Silence > SilenceMax:
 		c = service.CutOff
-	case s.Impaired:
+	case s.Impaired && (leader.Leads() || !lacksOnlyPeers(s)): // without a leader, that is the group's problem, on every engine
 		c = service.Impaired
 	case behind, follows && s.Era.Number < leader.Status.Era.Number: // it stores the new era's entries, but cannot execute them
 		c = service.Behind
@@ -95,6 +95,10 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.Fit
 	}
 	return c, catchUp
+}
+
+func lacksOnlyPeers(s *service.ReplicaStatus) bool {
+	return strings.HasSuffix(s.Warning, engine.WarningNoQuorum)
 }
 
 // CommandsBehind returns how many commands a replica has yet to execute, to be where the most advanced one of "all" is.

@@ -54,6 +54,8 @@ func TestReplica(t *testing.T) {
 		{"the engine's write hangs", late, func(s *status, _ *Report) { s.Warning, s.Impaired = engine.WarningDiskHangs, true }, service.DiskHangs},
 		{"the node's write hangs", late, func(s *status, _ *Report) { s.Disk.Hangs = time.Minute }, service.DiskHangs},
 		{"impaired", late, func(s *status, _ *Report) { s.Impaired = true }, service.Impaired},
+		{"hears no leader", late, func(s *status, _ *Report) { s.Warning, s.Impaired = engine.WarningNoQuorum, true }, service.Impaired},
+		{"alone", late, func(s *status, l *Report) { s.Warning, s.Impaired, *l = engine.WarningNoQuorum, true, Report{} }, service.Fit},
 		{"silent", Follower{Silence: SilenceMax + 1, New: true}, nil, service.CutOff},
 		{"late", late, nil, service.Behind},
 		{"never caught up", Follower{New: true}, nil, service.Behind},
