@@ -15,23 +15,20 @@ import (
 
 // BuildsDiffer reports whether two replicas are known to run different builds of the same machine.
 func BuildsDiffer(a, b *service.MachineStatus) bool {
-	x, y := buildOf(a), buildOf(b)
-	if a.Machine != b.Machine || x == nil || y == nil {
+	if a.Machine != b.Machine || a.Build == nil || b.Build == nil {
 		return false
 	}
-	if a.Build == nil || b.Build == nil {
-		x.FilesSHA256, y.FilesSHA256 = "", ""
-	}
+	x, y := *a.Build, *b.Build
 	if service.IsDeployed(a.Machine) { // the name has the checksum of all its files, and each system runs another
 		x.SHA256, y.SHA256 = "", ""
 	}
-	return *x != *y
+	return x != y
 }
 
 // ReplaysAlike reports whether a new member is known to have the leader's build. Until it gets the log, it runs the group's
 // first state machine. That says nothing about its builds of later ones, unless they are deployed.
 func ReplaysAlike(leader, fresh *service.MachineStatus) bool {
-	x, y := buildOf(leader), buildOf(fresh)
+	x, y := leader.Build, fresh.Build
 	switch {
 	case x == nil || y == nil:
 		return false
@@ -66,17 +63,6 @@ func AwaitsComparison(r, leader *service.ReplicaStatus) bool {
 	return leader.Number > 0 && isHashed(leader) && isHashed(r) && !isChecked
 }
 
-// buildOf returns a copy of a replica's build, or nil if it is unknown. Earlier releases tell most of it while a plugin serves.
-func buildOf(m *service.MachineStatus) *service.Build {
-	switch {
-	case m.Build != nil:
-		return new(*m.Build)
-	case m.SHA256 != "":
-		return &service.Build{Version: m.Version, SHA256: m.SHA256, Interpreter: m.Interpreter}
-	}
-	return nil
-}
-
 // VouchesFor reports whether one replica's state can stand for another's.
 func VouchesFor(from, to *service.MachineStatus) bool {
 	return from.Replay == nil && !BuildsDiffer(from, to)
@@ -91,7 +77,7 @@ func MayCopy(leader, own *service.MachineStatus) bool {
 // CheckRebuild refuses to give a replica without a finding the state of a leader whose past may have changed.
 func CheckRebuild(group string, leader, target *service.MachineStatus) error {
 	found := leader.Replay
-	if found == nil || target.Replay != nil || buildOf(target) == nil || !found.HasDiffered() && !BuildsDiffer(leader, target) {
+	if found == nil || target.Replay != nil || target.Build == nil || !found.HasDiffered() && !BuildsDiffer(leader, target) {
 		return nil
 	}
 	return engine.ErrConflict.Because("that replica may have the last state that was acknowledged, and the leader's is in doubt: %s. "+

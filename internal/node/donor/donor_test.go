@@ -28,8 +28,6 @@ func TestWhoseStateMayReplaceWhose(t *testing.T) {
 		"both have findings":       {machine(plugin, b, note), machine(plugin, a, note), false, true, true},
 		"an upgrade between them":  {machine("plugin:m@2", b, nil), plain, true, true, true},
 		"deployed for two systems": {machine(deployed, b, nil), machine(deployed, a, nil), true, true, true},
-		"an earlier release":       {service.MachineStatus{Machine: plugin, SHA256: "a"}, plain, true, true, true},
-		"and another checksum":     {service.MachineStatus{Machine: plugin, SHA256: "b"}, plain, false, false, true},
 		"no machine has opened":    {machine(plugin, b, differs), service.MachineStatus{}, false, false, true},
 	} {
 		lends := VouchesFor(&c.from, &c.to)
