@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -161,10 +163,14 @@ func (l *Lab) Nodes() []NodeState {
 
 // needAll returns an error unless every node runs without a fault.
 func (cl *Cluster) needAll(purpose string) error {
+	var absent []string
 	for _, n := range cl.Nodes {
-		if state := cl.stateOf(n); state != StateRunning {
-			return fmt.Errorf("every node must take part in %s: restart, resume or reconnect %s first", purpose, n.Name)
+		if cl.stateOf(n) != StateRunning {
+			absent = append(absent, n.Name)
 		}
+	}
+	if len(absent) > 0 {
+		return fmt.Errorf("every node must take part in %s: restart, resume or reconnect %s first", purpose, english.WordSeries(absent, "and"))
 	}
 	return nil
 }

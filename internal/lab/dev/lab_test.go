@@ -2,6 +2,7 @@ package dev
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -28,5 +29,13 @@ func TestLoadCommandsAreValid(t *testing.T) {
 		if got := r.commands(l); got[0] != c.try || got[1] != c.ask {
 			t.Errorf("%s: to try are %q, expected %q and %q", name, got, c.try, c.ask)
 		}
+	}
+}
+
+func TestRefusalNamesEveryAbsentNode(t *testing.T) {
+	cl := &Cluster{Nodes: []*Node{{Name: "n1"}, {Name: "n2"}}}
+	err := cl.needAll("a switch")
+	if err == nil || !strings.Contains(err.Error(), "n1 and n2") {
+		t.Errorf("got %v", err)
 	}
 }
