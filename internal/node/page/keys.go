@@ -37,7 +37,10 @@ type keysView struct {
 	Err                        string
 }
 
-type itemView struct{ Key, Shown, Value, Size, Revision, Expires string }
+type itemView struct {
+	Key, Shown, Value, Size, Revision, Expires string
+	Escaped                                    bool // see valueText
+}
 
 // Keys writes the page with the keys of a group that runs the key-value machine. ?prefix and ?after
 // choose the keys. ?key shows one value, and ?download with it sends the value as a file.
@@ -59,7 +62,9 @@ func (p *Page) Keys(w http.ResponseWriter, r *http.Request, group string, read f
 		case q.Has("download"):
 			return download(w, it)
 		default:
-			shown := viewOf(it, quoted(it.Key, kv.MaxKeyBytes), valueText(it.Value))
+			text, isEscaped := valueText(it.Value)
+			shown := viewOf(it, quoted(it.Key, kv.MaxKeyBytes), text)
+			shown.Escaped = isEscaped
 			v.Value = &shown
 		}
 	} else {
@@ -174,16 +179,22 @@ func quoted(s string, n int) string {
 	return out
 }
 
-// valueText returns the beginning of a value: as it is if it is text, or else as a hex dump.
-func valueText(b []byte) string {
-	text := cut(string(b), textBytes)
+// valueText returns the beginning of a value: as it is if it is text, or else as a hex dump. If the page has to escape
+// some of the text's characters, its backslashes are doubled, so that no other value looks the same.
+func valueText(b []byte) (text string, isEscaped bool) {
+	text = cut(string(b), textBytes)
 	shown := len(text)
 	if !utf8.Valid(b) || bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) }) {
 		shown = min(len(b), binaryBytes)
 		text = hex.Dump(b[:shown])
 	}
+	lines := strings.ReplaceAll(text, "\r\n", "\n")
+	isEscaped = display.Text(lines) != lines
+	if isEscaped {
+		text = strings.ReplaceAll(text, `\`, `\\`)
+	}
 	if shown < len(b) {
 		text += "\n… and " + english.Plural(len(b)-shown, "more byte", "")
 	}
-	return text
+	return text, isEscaped
 }

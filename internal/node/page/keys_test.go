@@ -86,6 +86,16 @@ func TestInvisibleCharactersAreQuoted(t *testing.T) {
 	}
 }
 
+func TestEscapesInAValueCannotBeMistaken(t *testing.T) {
+	get := browse(t, map[string]string{"typed": `a\u202e` + "\r\n", "hidden": "a\u202e", "both": `a\u202e` + "\u202e"})
+	for key, want := range map[string]string{"typed": `a\u202e` + "\n<", "hidden": `a\u202e<`, "both": `a\\u202e\u202e<`} {
+		page := get("?key=" + key).Body.String()
+		if !strings.Contains(page, want) || strings.Contains(page, "shown with escapes") == (key == "typed") {
+			t.Errorf("%s: expected %q in\n%s", key, want, page)
+		}
+	}
+}
+
 func TestKeyValueCommandsAreReadable(t *testing.T) {
 	m, large := &machineView{Keys: true}, kv.Put("a", make([]byte, 1000), 0)
 	for want, command := range map[string][]byte{"delete a": kv.Delete("a"), "put a … (1,006 bytes)": large} {
