@@ -168,7 +168,7 @@ func whyChosen(level, names []string, criteria []criterion) string {
 	return text + " Its greatest lead: " + best + "."
 }
 
-// uncounted explains the figures that are shown, but have no say.
+// uncounted explains the figures that are shown, but have no say, or says that those with equal timeouts are missing.
 func uncounted(criteria []criterion) (out []string) {
 	for _, c := range criteria {
 		if len(c.entries) > 1 && slices.ContainsFunc(c.entries, func(e entry) bool { return Typical(e.rounds) < c.floor }) {
@@ -178,6 +178,8 @@ func uncounted(criteria []criterion) (out []string) {
 	}
 	if slices.ContainsFunc(criteria, func(c criterion) bool { return len(c.equal) > 0 }) {
 		out = append(out, "The figures with equal timeouts do not count, because the recommended group runs with its engine's own timeouts.")
+	} else if slices.ContainsFunc(criteria, func(c criterion) bool { return c.floor > 0 && len(c.entries) > 1 }) {
+		out = append(out, "Each engine ran with its own timeouts. Where these differ, they explain part of the times without writes.")
 	}
 	return out
 }

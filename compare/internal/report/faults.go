@@ -188,6 +188,16 @@ func (p *page) timelines(width vg.Length, fault, says string) template.HTML {
 	return renderPanels(width, says, panels...)
 }
 
+// rateBefore returns the highest throughput with which a fault's charts begin.
+func (p *page) rateBefore(fault string) (rate float64) {
+	for _, f := range p.Faults {
+		if r, ok := typical(f); ok && f.Name == fault {
+			rate = max(rate, timeline{FaultRound: r}.before())
+		}
+	}
+	return rate
+}
+
 // gapWords begins with the figure of the table, so that the two rank the engines alike.
 func gapWords(f compare.Fault, r compare.FaultRound) string {
 	if r.FirstWriteS < 0 {

@@ -59,8 +59,14 @@ func TestPageShowsTheLayout(t *testing.T) {
 	if !strings.Contains(end, "the block of vsr") {
 		t.Errorf("the page does not end with the recommended settings:\n%s", end)
 	}
-	if !strings.Contains(string(page), "3 nodes in site-0, site-1 and site-2;") {
-		t.Error("the page does not begin with the sites")
+	if !strings.Contains(string(page), "3 nodes in site-0, site-1 and site-2; clients in site-0 (33") {
+		t.Error("the page does not begin with the sites and their shares")
+	}
+	if !strings.Contains(string(page), "Before the fault, the clients got up to") {
+		t.Error("the charts of the fault do not name their rate")
+	}
+	if first, _, _ := strings.Cut(string(page), "</section>"); !strings.Contains(first, "its own timeouts") {
+		t.Error("the recommendation does not say that the timeouts may differ")
 	}
 	if !strings.Contains(string(page), "This fault is a model.") {
 		t.Error("the page does not say what the model of the fault leaves out")

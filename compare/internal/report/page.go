@@ -106,13 +106,16 @@ func (p *page) build() {
 	conditions := p.Work
 	if p.Work.Layout != nil { // the picture has the details
 		conditions.Layout = nil
-		var sites []string
+		var sites, clients []string
 		for _, s := range p.Work.Layout.Sites {
 			if s.Nodes > 0 {
 				sites = append(sites, s.Name)
 			}
+			if s.Clients {
+				clients = append(clients, s.Name+" ("+figure.Percent(p.Work.Layout.ShareOf(s.Name))+")")
+			}
 		}
-		nodes += " in " + figure.List(sites)
+		nodes += " in " + figure.List(sites) + "; clients in " + figure.List(clients)
 	}
 	p.About = fmt.Sprintf("%s, %s; %s", p.Started.Format("2 January 2006"), nodes, p.work())
 	if all := conditions.Conditions(); len(all) > 0 {
@@ -258,6 +261,9 @@ func (p *page) faults() []section {
 			s.Note = "Each chart shows the round whose time without writes is nearest to the mean. Red band: no write was acknowledged for " +
 				figure.Seconds(p.Work.OutageMinS()) + " or more. Grey band: a stall, with less than a quarter of the usual answers. " +
 				"The table covers all rounds. Its throughput is that of a tenth of a second, compared with before the fault."
+			if rate := p.rateBefore(f.Name); rate > 0 {
+				s.Note += " Before the fault, the clients got up to " + figure.Short(rate) + " answers a second."
+			}
 			if s.More != nil {
 				s.Note += " “During” is the fault's last two seconds."
 			}
