@@ -68,6 +68,8 @@ type NodeConfig struct {
 	SecondCluster func() []string
 	// Outdated returns the value for that field of service.NodeInfo. It may be nil.
 	Outdated func() []string
+	// RefusedGroups returns the value for that field of service.NodeInfo. It may be nil.
+	RefusedGroups func() []string
 	// DroppedLogLines returns the value for that field of service.NodeInfo. It may be nil.
 	DroppedLogLines func() int
 	// Secrets describes this node's keys and certificates; may be nil.

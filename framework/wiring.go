@@ -133,7 +133,7 @@ func (n *Node) connectRouting() {
 		ID: c.ID, Name: c.Name, Version: c.Version, PeerAddr: c.PeerAddr, ClientAddr: c.ClientAddr, GossipAddr: c.GossipAddr,
 		ManualUpgrade: c.ManualUpgrade, Engines: c.Engines, Streams: c.Streams,
 		OpenFiles: c.OpenFiles, Secrets: c.Secrets, SecondCluster: c.SecondCluster, NameProblems: c.NameProblems,
-		Outdated: c.Outdated, DroppedLogLines: c.DroppedLogLines,
+		Outdated: c.Outdated, RefusedGroups: c.RefusedGroups, DroppedLogLines: c.DroppedLogLines,
 		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Room: n.resources, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, SharedLog: n.sharedLog, Running: n.ctx,
 	})

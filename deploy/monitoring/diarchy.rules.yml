@@ -20,7 +20,7 @@ groups:
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/node-down.md
       # The problems that no other alert covers. The range bridges the gap when the group system changes its leader.
       - alert: DiarchyProblem
-        expr: 'max by (job, problem, severity) (max_over_time(diarchy_cluster_problem{severity!="note",problem=~"advertised-name|awaits-restore|backups-unscheduled|certificate-untrusted|connections-die|disk-fails|files-gone|gossip-unencrypted|key-removed|library-unsafe|log-drops|machine-slow|no-room-to-reload|not-a-member|not-compared|not-placed|notice-failed|quota-ignored|release-too-old|shared-log-fails|signers-line-ignored|signers-unreadable|site-lost|site-out|switch-slow|taking-over|token-file|token-missing|votes-on-standby"}[3m])) == 1'
+        expr: 'max by (job, problem, severity) (max_over_time(diarchy_cluster_problem{severity!="note",problem=~"advertised-name|awaits-restore|backups-unscheduled|certificate-untrusted|connections-die|disk-fails|files-gone|gossip-unencrypted|group-block-refused|key-removed|library-unsafe|log-drops|machine-slow|no-room-to-reload|not-a-member|not-compared|not-placed|notice-failed|quota-ignored|release-too-old|shared-log-fails|signers-line-ignored|signers-unreadable|site-lost|site-out|switch-slow|taking-over|token-file|token-missing|votes-on-standby"}[3m])) == 1'
         for: 10m
         annotations:
           summary: 'The cluster has the problem {{ $labels.problem }}'

@@ -356,6 +356,9 @@ type NodeInfo struct {
 	Outdated []string `json:"outdated,omitempty"`
 	// NameProblems says why names in the node's advertise settings give no address that other nodes can use.
 	NameProblems []string `json:"name_problems,omitempty"`
+	// RefusedGroups are the groups of the node's configuration that it has not created at its start, because they
+	// would have got a destroyed group's access rules.
+	RefusedGroups []string `json:"refused_groups,omitempty"`
 	// DroppedLogLines is how many lines the node has lately dropped, because its log's reader hung or was too slow.
 	DroppedLogLines int `json:"dropped_log_lines,omitempty"`
 	// SharedLogErr says why the node's replicas cannot share their syncs, if that is due to a failure.

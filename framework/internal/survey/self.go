@@ -70,6 +70,9 @@ func (sv *Surveyor) Self() service.NodeInfo {
 	if sv.cfg.NameProblems != nil {
 		info.NameProblems = sv.cfg.NameProblems()
 	}
+	if sv.cfg.RefusedGroups != nil {
+		info.RefusedGroups = sv.cfg.RefusedGroups()
+	}
 	if sv.cfg.DroppedLogLines != nil {
 		info.DroppedLogLines = sv.cfg.DroppedLogLines()
 	}

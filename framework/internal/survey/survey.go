@@ -44,6 +44,7 @@ type Config struct {
 	SecondCluster   func() []string
 	Outdated        func() []string
 	NameProblems    func() []string
+	RefusedGroups   func() []string
 	DroppedLogLines func() int
 
 	Dir       *datadir.Dir

@@ -17,6 +17,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework"
@@ -109,6 +110,8 @@ type Agent struct {
 	// pendingGroups has the configured groups that do not exist yet, each with the reason
 	// why.
 	pendingGroups sync.Map
+	// refusedGroups has the value for service.NodeInfo.RefusedGroups.
+	refusedGroups atomic.Pointer[[]string]
 	// undo has the functions that close the open parts. They run in reverse order.
 	undo []func(context.Context) error
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -164,6 +165,11 @@ func TestNodeStartsWithoutADestroyedGroupThatARuleNames(t *testing.T) {
 		a.ensureGroups(t.Context()) // as at a start
 		if _, err := a.Node().GroupStatus(t.Context(), "kv"); errors.Is(err, engine.ErrNoSuchGroup) == inherits || a.Err() != nil {
 			t.Errorf("with inherit_access = %t: the group's status has %v, and the node %v", inherits, err, a.Err())
+		}
+		h, err := a.Node().ClusterHealth(t.Context())
+		isReported := slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == "group-block-refused" })
+		if err != nil || isReported == inherits {
+			t.Errorf("with inherit_access = %t: the problems are %v, %v", inherits, h.Problems, err)
 		}
 	}
 }

@@ -48,6 +48,7 @@ func (a *Agent) ensureGroups(ctx context.Context) {
 	for _, g := range a.c.Groups {
 		if err := a.ensureGroup(ctx, groupSpecOf(g)); catalogue.IsNameRefused(err) { // the other groups need this node
 			a.log.Warn("a group of the configuration stays destroyed", "group", g.Name, "err", err)
+			a.refusedGroups.Store(new(append(a.refused(), g.Name)))
 		} else if err != nil {
 			if ctx.Err() == nil {
 				a.end(fmt.Errorf("group %q of the configuration: %w", g.Name, err))
@@ -56,6 +57,14 @@ func (a *Agent) ensureGroups(ctx context.Context) {
 		}
 		a.pendingGroups.Delete(g.Name)
 	}
+}
+
+// refused returns a copy of refusedGroups.
+func (a *Agent) refused() []string {
+	if names := a.refusedGroups.Load(); names != nil {
+		return slices.Clone(*names)
+	}
+	return nil
 }
 
 // ensureGroup retries until the group exists or its creation fails for good.

@@ -88,7 +88,7 @@ func (a *Agent) openNode(ctx context.Context) error {
 func (a *Agent) adjustMember(conf *member.Config) {
 	conf.Node.Deploy, conf.ForceNew = a.deployConfig(), a.forceNew
 	conf.Node.Builtins = slices.Collect(maps.Keys(a.program.Builtins))
-	conf.Node.DroppedLogLines = a.queue.droppedLately
+	conf.Node.DroppedLogLines, conf.Node.RefusedGroups = a.queue.droppedLately, a.refused
 	if a.tracer != nil {
 		conf.Node.Trace = a.tracer.Command
 	}

@@ -109,7 +109,8 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		out.Zones, problems = zonesOf(s, out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
 	out.Standby, out.LeaderZones = standbySummary(s, out.Groups), s.LeaderZones
-	problems = slices.Concat(lostProblems(s, sv, out.Groups), outdatedProblems(sv), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv), outProblems(s))
+	problems = slices.Concat(lostProblems(s, sv, out.Groups), outdatedProblems(sv), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv),
+		refusedBlockProblems(s, sv), outProblems(s))
 	out.Problems = merge(problems, out.Groups)
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out
@@ -180,6 +181,28 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)
 	}
 	return found
+}
+
+// refusedBlockProblems names the groups that a node's configuration asks for, and that the cluster still lacks.
+func refusedBlockProblems(s *catalogue.State, sv Survey) []service.Problem {
+	var names []string
+	for _, a := range sv {
+		if a.Reached {
+			names = append(names, a.Info.RefusedGroups...)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(s.Groups, func(g catalogue.Group) bool { return g.Name == name })
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []service.Problem{{
+		Name: "group-block-refused", Severity: service.Warning, Command: "diarchy explain group-block-refused",
+		Text: "the configuration has a group block for " + series(slices.Compact(names), "and") + ", but no such group was created, " +
+			"because it would get a destroyed group's access rules: change those rules, set inherit_access, or delete the block; then restart the nodes",
+	}}
 }
 
 // ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
