@@ -3,16 +3,14 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -30,10 +28,11 @@ type diarchyCluster struct {
 }
 
 func (b *bench) newDiarchy(dir, engine string) (cluster, error) {
-	nodes, err := dev.NewCluster(dev.ClusterConfig{
-		Binary: b.diarchy, Dir: dir, Nodes: 3, AnyPorts: true, OwnTimeouts: true, GossipTiming: "lan",
-		Blocks: fmt.Sprintf("group %q {\n  engine = %q\n  machine = \"builtin:kv\"\n  replicas = 3\n}\n", group, engine),
-	})
+	return b.newNodes(dir, fmt.Sprintf("group %q {\n  engine = %q\n  machine = \"builtin:kv\"\n  replicas = 3\n}\n", group, engine))
+}
+
+func (b *bench) newNodes(dir, blocks string) (*diarchyCluster, error) {
+	nodes, err := dev.NewCluster(dev.ClusterConfig{Binary: b.diarchy, Dir: dir, Nodes: 3, AnyPorts: true, OwnTimeouts: true, GossipTiming: "lan", Blocks: blocks})
 	return &diarchyCluster{bench: b, nodes: nodes}, err
 }
 
@@ -47,7 +46,10 @@ func (c *diarchyCluster) start(context.Context) (_ access, err error) {
 		return access{}, err
 	}
 	s := store.Diarchy(c.client.Group(group))
-	return access{s.Put, s.Get, c.scan, c.watch}, nil
+	return access{
+		via: viaGo, put: s.Put, putOnce: c.putOnce, get: s.Get, lock: c.lock, scan: c.scan, watch: c.watch, consume: c.consume,
+		backUp: c.backUp, restore: c.restore,
+	}, nil
 }
 
 func (c *diarchyCluster) kill() {
@@ -93,47 +95,100 @@ func (c *diarchyCluster) deleteAll(ctx context.Context) error {
 	return err
 }
 
-func (c *diarchyCluster) run(ctx context.Context, args ...string) (string, error) {
-	env := []string{"DIARCHY_ADDR=" + strings.Join(c.nodes.ClientAddrs(), ","), "PYTHONPATH=" + filepath.Join(c.root, "sdks/python/src")}
-	return command(ctx, c.root, env, args...)
-}
-
-func (c *diarchyCluster) backUp(ctx context.Context, file string) error {
-	_, err := c.run(ctx, c.diarchy, "group", "snapshot", "save", group, file)
+func (c *diarchyCluster) putOnce(ctx context.Context, idempotencyKey, key string, value []byte) error {
+	_, err := c.client.Group(group).KV().WithIdempotencyKey(idempotencyKey).Put(ctx, key, value, 0)
 	return err
 }
 
-func (c *diarchyCluster) others(ctx context.Context, n int, note noter) error {
-	status, err := c.nodes.AwaitGroup(ctx, group, dev.AllRunning(3))
+func (c *diarchyCluster) putExpiring(ctx context.Context, key string, ttl time.Duration) error {
+	_, err := c.client.Group(group).KV().Put(ctx, key, nil, ttl)
+	return err
+}
+
+func (c *diarchyCluster) watchExpiries(ctx context.Context, n int, begun func()) error {
+	for change, err := range c.client.Group(group).KV().WatchPrefix(ctx, expiringPrefix, client.WatchOptions{}) {
+		begun()
+		if change.Kind == kv.Expired {
+			n--
+		}
+		if err != nil || n == 0 {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *diarchyCluster) lock(ctx context.Context) error {
+	l, err := c.client.Group(group).KV().Lock(ctx, lockKey, client.LockOptions{})
 	if err != nil {
 		return err
+	}
+	return l.Unlock(ctx)
+}
+
+// subscribe names each consumer after its interface.
+func (c *diarchyCluster) subscribe(ctx context.Context, all []access) error {
+	for _, a := range all {
+		err := c.client.Group(group).CreateConsumer(ctx, client.ConsumerSpec{Name: a.via, Topic: eventPrefix, Prefix: true})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *diarchyCluster) consume(ctx context.Context, want int) (n int, _ error) {
+	for batch, err := range c.client.Group(group).Consume(ctx, viaGo, client.ConsumeOptions{}) {
+		if err == nil {
+			n, err = n+len(batch.Events), batch.Ack(ctx)
+		}
+		if err != nil || n >= want {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+func (c *diarchyCluster) backUp(ctx context.Context, file string) error {
+	return save(file, func(w io.Writer) error { _, err := c.client.Group(group).SaveSnapshot(ctx, w); return err })
+}
+
+func (c *diarchyCluster) restore(ctx context.Context, file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = c.client.Group(group).RestoreSnapshot(ctx, f)
+	return err
+}
+
+func (c *diarchyCluster) env() []string {
+	return []string{"DIARCHY_ADDR=" + strings.Join(c.nodes.ClientAddrs(), ","), "PYTHONPATH=" + filepath.Join(c.root, "sdks/python/src")}
+}
+
+func (c *diarchyCluster) others(ctx context.Context) ([]access, error) {
+	status, err := c.nodes.AwaitGroup(ctx, group, dev.AllRunning(3))
+	if err != nil {
+		return nil, err
 	}
 	leader, err := c.nodes.Leader(status)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	h := httpClient{&http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}}, "http://" + leader.ClientAddr() + "/v1/groups/" + group + "/kv"}
-	defer h.CloseIdleConnections()
-	s := steps{note: note}
-	s.timeAccess(ctx, "HTTP", access{put: h.put, get: h.get, scan: h.scan}, n)
-	s.timeAccess(ctx, "the CLI", access{scan: c.scanByCLI}, n)
+	all := []access{httpAccess(leader.ClientAddr()), c.cliAccess()}
 	for _, language := range c.languages {
-		if language == "go" {
-			continue
-		}
-		for _, step := range [][2]string{{scan, "scan"}, {watch, "watch"}, {put, "put"}, {get, "get"}} {
-			s.measure(step[0], language, func() (float64, error) { return c.drive(ctx, language, step[1], n) })
+		if language != viaGo {
+			drive := func(ctx context.Context, operation string, n int) (float64, error) {
+				return c.drive(ctx, language, operation, n)
+			}
+			all = append(all, access{via: language, drive: drive})
 		}
 	}
-	return s.err
+	return all, nil
 }
 
-func (c *diarchyCluster) scanByCLI(ctx context.Context) (int, error) {
-	out, err := c.run(ctx, c.diarchy, "kv", "list", prefix)
-	return strings.Count("\n"+out, "\n"+prefix), err
-}
-
-// drive runs a program with the arguments OPERATION KEYS. It prints how many seconds the operation has taken, once connected.
+// drive runs a program with the arguments OPERATION COUNT. It prints how many seconds the operation has taken, once connected.
 func (c *diarchyCluster) drive(ctx context.Context, language, operation string, n int) (float64, error) {
 	const drivers = "tools/bench-service/wide/"
 	args := []string{"sdks/typescript/node_modules/.bin/tsx", "--tsconfig", "sdks/typescript/tsconfig.json", drivers + "typescript/driver.ts"}
@@ -144,62 +199,9 @@ func (c *diarchyCluster) drive(ctx context.Context, language, operation string, 
 		}
 		args = []string{interpreter, "-B", drivers + "python/driver.py"}
 	}
-	out, err := c.run(ctx, append(args, operation, strconv.Itoa(n))...)
+	out, err := command(ctx, c.root, c.env(), append(args, operation, strconv.Itoa(n))...)
 	if err != nil {
 		return 0, err
 	}
 	return strconv.ParseFloat(strings.TrimSpace(out), 64)
-}
-
-// An httpClient talks to the leader.
-type httpClient struct {
-	*http.Client
-	base string
-}
-
-func (h httpClient) do(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, h.base+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	response, err := h.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, response.Status, text)
-	}
-	return text, err
-}
-
-func (h httpClient) put(ctx context.Context, key string, value []byte) error {
-	_, err := h.do(ctx, http.MethodPut, "/"+key, value)
-	return err
-}
-
-func (h httpClient) get(ctx context.Context, key string) error {
-	_, err := h.do(ctx, http.MethodGet, "/"+key, nil)
-	return err
-}
-
-func (h httpClient) scan(ctx context.Context) (n int, _ error) {
-	for query := (url.Values{"prefix": {prefix}, "limit": {"10000"}}); ; {
-		var page struct {
-			Items []struct {
-				Key   string
-				Value []byte
-			}
-			More bool
-		}
-		text, err := h.do(ctx, http.MethodGet, "?"+query.Encode(), nil)
-		if err == nil {
-			err = json.Unmarshal(text, &page)
-		}
-		if n += len(page.Items); err != nil || !page.More {
-			return n, err
-		}
-		query.Set("after", page.Items[len(page.Items)-1].Key)
-	}
 }

@@ -6,13 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 )
 
@@ -23,6 +24,8 @@ type etcdCluster struct {
 	tree      *dev.Tree
 	processes []int
 	client    *clientv3.Client
+	// subscribed is the revision before the consumer's first event.
+	subscribed int64
 }
 
 func (b *bench) newEtcd(dir string) (cluster, error) {
@@ -57,9 +60,16 @@ func (c *etcdCluster) start(context.Context) (_ access, err error) {
 	if c.client, err = clientv3.New(clientv3.Config{Endpoints: c.endpoints, Logger: zap.NewNop()}); err != nil {
 		return access{}, err
 	}
+	return c.access(), nil
+}
+
+func (c *etcdCluster) access() access {
 	s := store.Etcd(c.client)
-	// A watch of etcd has no first pass: its user lists the keys, and watches from that revision.
-	return access{s.Put, s.Get, c.scan, func(ctx context.Context, _ int) (int, error) { return c.scan(ctx) }}, nil
+	return access{
+		via: viaGo, put: s.Put, putOnce: c.putOnce, get: s.Get, lock: c.lock, scan: c.scan, consume: c.consume, backUp: c.backUp, restore: c.restore,
+		// A watch of etcd has no first pass: its user lists the keys, and watches from that revision.
+		watch: func(ctx context.Context, _ int) (int, error) { return c.scan(ctx) },
+	}
 }
 
 func (c *etcdCluster) kill() {
@@ -93,12 +103,83 @@ func (c *etcdCluster) backUp(ctx context.Context, file string) error {
 		return err
 	}
 	defer r.Close()
-	f, err := os.Create(file)
+	return into(file)(r)
+}
+
+// restore does less than etcdutl, which is not among this module's dependencies: it copies the backup for each member, and
+// restarts the members from the files that they have.
+func (c *etcdCluster) restore(ctx context.Context, file string) error {
+	c.kill()
+	for i := range c.peers {
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(into(fmt.Sprint(file, i))(f), f.Close()); err != nil {
+			return err
+		}
+	}
+	a, err := c.start(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, r)
-	return errors.Join(err, f.Sync(), f.Close())
+	return awaitWrite(ctx, a)
+}
+
+// putOnce stores the idempotency key in the same transaction.
+func (c *etcdCluster) putOnce(ctx context.Context, idempotencyKey, key string, value []byte) error {
+	isNew := clientv3.Compare(clientv3.CreateRevision(idempotencyKey), "=", 0)
+	_, err := c.client.Txn(ctx).If(isNew).Then(clientv3.OpPut(idempotencyKey, ""), clientv3.OpPut(key, string(value))).Commit()
+	return err
+}
+
+func (c *etcdCluster) putExpiring(ctx context.Context, key string, ttl time.Duration) error {
+	lease, err := c.client.Grant(ctx, int64(ttl.Seconds()))
+	if err == nil {
+		_, err = c.client.Put(ctx, key, "", clientv3.WithLease(lease.ID))
+	}
+	return err
+}
+
+func (c *etcdCluster) watchExpiries(ctx context.Context, n int, begun func()) error {
+	for batch := range c.client.Watch(ctx, expiringPrefix, clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithCreatedNotify()) {
+		begun()
+		if n -= len(batch.Events); batch.Err() != nil || n == 0 {
+			return batch.Err()
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *etcdCluster) lock(ctx context.Context) error {
+	session, err := concurrency.NewSession(c.client)
+	if err != nil {
+		return err
+	}
+	return errors.Join(concurrency.NewMutex(session, lockKey).Lock(ctx), session.Close())
+}
+
+func (c *etcdCluster) subscribe(ctx context.Context, _ []access) error {
+	found, err := c.client.Get(ctx, eventPrefix)
+	if err == nil {
+		c.subscribed = found.Header.Revision
+	}
+	return err
+}
+
+// consume watches from an earlier revision, and stores its position after each batch.
+func (c *etcdCluster) consume(ctx context.Context, want int) (n int, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for batch := range c.client.Watch(ctx, eventPrefix, clientv3.WithPrefix(), clientv3.WithRev(c.subscribed+1)) {
+		if err = batch.Err(); err == nil {
+			_, err = c.client.Put(ctx, "position", fmt.Sprint(batch.Header.Revision))
+		}
+		if n += len(batch.Events); err != nil || n >= want {
+			break
+		}
+	}
+	return n, err
 }
 
 func (c *etcdCluster) deleteAll(ctx context.Context) error {
@@ -106,4 +187,29 @@ func (c *etcdCluster) deleteAll(ctx context.Context) error {
 	return err
 }
 
-func (*etcdCluster) others(context.Context, int, noter) error { return nil }
+// others stands in for etcdctl: it adds to each call of Go's client a start of the program etcd, which ends at once.
+func (c *etcdCluster) others(context.Context) ([]access, error) {
+	a := c.access()
+	started := func(ctx context.Context) error {
+		_, err := command(ctx, c.dir, nil, c.program, "--version")
+		return err
+	}
+	scan := func(ctx context.Context) (int, error) {
+		n, err := a.scan(ctx)
+		return n, errors.Join(started(ctx), err)
+	}
+	return []access{{
+		via: viaCLI, isProgram: true,
+		put: func(ctx context.Context, key string, value []byte) error {
+			return errors.Join(started(ctx), a.put(ctx, key, value))
+		},
+		putOnce: func(ctx context.Context, idempotencyKey, key string, value []byte) error {
+			return errors.Join(started(ctx), a.putOnce(ctx, idempotencyKey, key, value))
+		},
+		get:    func(ctx context.Context, key string) error { return errors.Join(started(ctx), a.get(ctx, key)) },
+		lock:   func(ctx context.Context) error { return errors.Join(started(ctx), a.lock(ctx)) },
+		scan:   scan,
+		watch:  func(ctx context.Context, _ int) (int, error) { return scan(ctx) },
+		backUp: func(ctx context.Context, file string) error { return errors.Join(started(ctx), a.backUp(ctx, file)) },
+	}}, nil
+}

@@ -3,18 +3,22 @@
 // Command wide times many features through each of their interfaces, on a small and a ten times larger input, beside etcd,
 // sqlite3 or another plain way to do the same. 'make bench-wide' starts it, and docs/performance/operations.md has the method.
 //
-// Each part has a file: kv.go, state.go and sql.go. table.go has the judgement.
+// Each part has a file: kv.go, state.go and sql.go. table.go has the judgement. steps.go takes an interface through the
+// features of the part kv, and diarchy.go, http.go, cli.go and etcd.go are those interfaces.
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +27,7 @@ import (
 type bench struct {
 	diarchy, etcd, root, dir string
 	engines, languages       []string
+	features                 *regexp.Regexp
 	table                    table
 }
 
@@ -44,9 +49,14 @@ func main() {
 	flag.StringVar(&b.etcd, "etcd", "", "absolute path of the program etcd")
 	flag.StringVar(&b.root, "root", "../..", "the repository, for its Python and TypeScript packages")
 	names := flag.String("parts", "kv,state,sql", "what to measure")
-	engines := flag.String("engines", "vsr,raft", "the engines of the part kv")
+	engines := flag.String("engines", "vsr,raft", "the engines of the parts kv and sql")
 	languages := flag.String("languages", "go,python,typescript", "the clients of the part kv besides Go's, and the plugins of the part sql")
 	scale := flag.Float64("scale", 1, "a factor for the size of all inputs")
+	b.features = everything
+	flag.Func("features", "a regular expression for the features of the part kv (default: all)", func(text string) (err error) {
+		b.features, err = regexp.Compile(text)
+		return err
+	})
 	flag.Parse()
 	b.engines, b.languages = strings.Split(*engines, ","), strings.Split(*languages, ",")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -110,4 +120,31 @@ func expectCount(what string, got, want int) error {
 		return fmt.Errorf("%s has %d items, expected %d", what, got, want)
 	}
 	return nil
+}
+
+// countLines reads until n lines have had the text, or to the end.
+func countLines(r io.Reader, text string, n int) (got int, _ error) {
+	lines := bufio.NewScanner(r)
+	for got < n && lines.Scan() {
+		if strings.Contains(lines.Text(), text) {
+			got++
+		}
+	}
+	return got, lines.Err()
+}
+
+// save writes a durable file.
+func save(file string, write func(io.Writer) error) error {
+	f, err := os.Create(file)
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Sync(), f.Close())
+}
+
+// into returns a function that saves what it reads.
+func into(file string) func(io.Reader) error {
+	return func(r io.Reader) error {
+		return save(file, func(w io.Writer) error { _, err := io.Copy(w, r); return err })
+	}
 }
