@@ -4,11 +4,13 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/lull"
 )
 
 // cache keeps the newest entries of the log in memory, so that replicating and applying them
 // needs no disk read. Unlike raft.LogCache it is also bounded in bytes, and truncating the log
-// does not empty it.
+// does not empty it. It shrinks when writes become rare.
 //
 // Invariants, under mu: the cache holds exactly the entries lo to hi, each at ring[index %
 // len(ring)]. hi is 0 when the cache is empty. bytes is the size of the entries' data.
@@ -19,6 +21,7 @@ type cache struct {
 	bytes    int
 	bytesMax int
 	short    func() bool // the node is short of memory; may be nil
+	lull     lull.Watch
 }
 
 // newCache returns an empty cache. One for 0 entries stays empty.
@@ -49,6 +52,7 @@ func (c *cache) add(logs []*raft.Log) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	added := 0
 	for _, l := range logs {
 		if c.hi != 0 && l.Index != c.hi+1 {
 			c.empty()
@@ -61,9 +65,23 @@ func (c *cache) add(logs []*raft.Log) {
 		*c.place(l.Index) = l
 		c.hi = l.Index
 		c.bytes += len(l.Data)
-		for c.bytes > bytesMax && c.lo < c.hi {
-			c.dropOldest()
-		}
+		added += len(l.Data)
+		c.trim(bytesMax)
+	}
+	c.lull.Add(added, c)
+}
+
+// Shrink is called in a lull.
+func (c *cache) Shrink() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.trim(lull.KeepBytes)
+}
+
+// trim always keeps the newest entry.
+func (c *cache) trim(bytesMax int) {
+	for c.bytes > bytesMax && c.lo < c.hi {
+		c.dropOldest()
 	}
 }
 

@@ -2,6 +2,8 @@ package raftengine
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -21,4 +23,28 @@ func TestCacheKeepsWhatWasNotDeleted(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestCacheShrinksOnlyWhenWritesAreRare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, data, last := newCache(1000, logCacheBytes), make([]byte, 256<<10), uint64(0)
+		write := func(count int, pause time.Duration) {
+			for range count {
+				last++
+				c.add([]*raft.Log{{Index: last, Data: data}})
+				time.Sleep(pause)
+			}
+		}
+		for range 2 {
+			first := last + 1
+			write(50, 110*time.Millisecond)
+			if !c.get(first, new(raft.Log)) {
+				t.Error("a busy cache has shrunk")
+			}
+			write(6, 1100*time.Millisecond)
+			if c.get(last-8, new(raft.Log)) || !c.get(last-3, new(raft.Log)) {
+				t.Error("in a lull, it does not keep just the newest entries")
+			}
+		}
+	})
 }

@@ -7,18 +7,20 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/lull"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
 // applied holds the entries that were announced to the host, so that the host can read
 // them again. In memory mode all bodies stay in memory. If the log is on disk, only the
-// newest bodies stay in memory, up to a limit. Older bodies are read from the journal.
+// newest bodies stay in memory, up to a limit, and fewer when writes become rare. Older bodies are read from the journal.
 //
 // The mutex mu guards the field "first" and all fields after it.
 type applied struct {
 	mu      sync.Mutex
 	max     int         // limit for the field "bytes"; 0: no limit
 	short   func() bool // the node is short of memory; may be nil
+	lull    lull.Watch
 	read    func([]vsr.Entry) (int, error)
 	first   vsr.Op       // the op of items[0], or the next op if there are no items
 	items   []appliedOp  // the announced ops, in order and without gaps
@@ -55,6 +57,7 @@ func (a *applied) restart(op vsr.Op, next vsr.Position) {
 func (a *applied) add(entries []vsr.Entry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	added := 0
 	for i := range entries {
 		e := &entries[i]
 		if e.Op < a.first+vsr.Op(len(a.items)) {
@@ -62,6 +65,7 @@ func (a *applied) add(entries []vsr.Entry) {
 		}
 		a.items = append(a.items, appliedOp{body: e.Body, sum: e.Checksum, view: e.View, next: e.Next(), size: e.Size, kind: e.Kind})
 		a.bytes += len(e.Body)
+		added += len(e.Body)
 		a.through = max(a.through, e.Next()-1)
 		if e.InJournal() {
 			a.warm, a.bytes = len(a.items), 0
@@ -71,6 +75,19 @@ func (a *applied) add(entries []vsr.Entry) {
 	if a.short != nil && a.short() {
 		keep = 0
 	}
+	a.dropBodies(keep)
+	a.lull.Add(added, a)
+}
+
+// Shrink is called in a lull.
+func (a *applied) Shrink() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.dropBodies(lull.KeepBytes)
+}
+
+// dropBodies leaves at most so many bytes in memory, unless there is no other copy. The caller holds mu.
+func (a *applied) dropBodies(keep int) {
 	for a.max > 0 && a.bytes > keep && a.warm < len(a.items) {
 		x := &a.items[a.warm]
 		a.bytes -= len(x.body)

@@ -2,6 +2,8 @@ package vsrengine
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
@@ -42,4 +44,21 @@ func TestBodiesLeaveMemoryInAShortage(t *testing.T) {
 			t.Errorf("with the limit %d, %d bytes stay", limit, a.bytes)
 		}
 	}
+}
+
+func TestBodiesLeaveMemoryInALull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for limit, want := range map[int]int{warmBytes: 1 << 20, 0: 4 << 20} {
+			a := &applied{max: limit, first: 1}
+			for op := range vsr.Op(4) {
+				a.add([]vsr.Entry{{Header: vsr.Header{Op: op + 1, Size: 1 << 20}, Body: make([]byte, 1<<20)}})
+			}
+			time.Sleep(3 * time.Second)
+			a.mu.Lock()
+			if a.bytes != want {
+				t.Errorf("with the limit %d, %d bytes stay", limit, a.bytes)
+			}
+			a.mu.Unlock()
+		}
+	})
 }
