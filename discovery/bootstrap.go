@@ -344,7 +344,7 @@ func (v *bootstrapView) chooseSet() ([]engine.UUID, string) {
 }
 
 // isEverybody reports whether a set with this node has all the other nodes that it sees, and whether those are the ones at
-// its sorted join addresses. Then waiting would bring no other set. A node that is alone cannot tell.
+// its sorted join addresses. Then only a node that it cannot know of may still come (seeds.go). A node that is alone cannot tell.
 func isEverybody(set []engine.UUID, others []sighting, listed []string) bool {
 	var addrs []string
 	for _, o := range others {

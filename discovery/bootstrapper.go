@@ -46,6 +46,8 @@ type BootstrapConfig struct {
 	Settle time.Duration
 	// Listed is Pool.Listed, or nil. The node does not wait for Settle if it sees exactly these nodes, and they are enough.
 	Listed func() []string
+	// FoundWithin is Pool.FoundWithin. Even then the node waits until it has run for so long.
+	FoundWithin time.Duration
 	// Form makes this node one of the first members of a cluster. Every node in the list
 	// calls Form with the same list. Join makes this node a member of a cluster that other
 	// nodes have formed. Form and Join return when the result is durable. They are called
@@ -163,6 +165,7 @@ func (b *Bootstrapper) run(ctx context.Context) {
 	defer timer.Stop()
 	var settling Agreement
 	var since time.Time
+	started := time.Now()
 	for {
 		changed := b.cfg.Pool.Changed()
 		published := b.publish()
@@ -185,7 +188,8 @@ func (b *Bootstrapper) run(ctx context.Context) {
 			// In PhasePrepared, the set of nodes can still change: store the promise only
 			// when the set has stayed the same for BootstrapConfig.Settle. In other phases,
 			// store the promise at once.
-			if wait = b.cfg.Settle - time.Since(since); wait <= 0 || d.Next.Phase != PhasePrepared || b.expectsNoMore(d.Next.Set) {
+			wait = b.cfg.waitToPrepare(time.Since(started), time.Since(since), b.expectsNoMore(d.Next.Set))
+			if wait <= 0 || d.Next.Phase != PhasePrepared {
 				wait = b.promise(d.Next)
 			}
 		default:
@@ -203,6 +207,14 @@ func (b *Bootstrapper) run(ctx context.Context) {
 		case <-again:
 		}
 	}
+}
+
+// waitToPrepare returns how much longer a node waits, given how long it has run and how long its set has been the same.
+func (c *BootstrapConfig) waitToPrepare(age, settled time.Duration, isEverybody bool) time.Duration {
+	if isEverybody {
+		return min(c.Settle-settled, c.FoundWithin-age)
+	}
+	return c.Settle - settled
 }
 
 func (b *Bootstrapper) expectsNoMore(set []engine.UUID) bool {

@@ -55,7 +55,7 @@ type search struct {
 	next     time.Time
 	tries    []JoinTry
 	searched bool
-	listed   []string // see Pool.Listed
+	listing  listing
 }
 
 // searchLoop searches for other nodes as long as this node is in the pool. While it is alone,
@@ -64,6 +64,7 @@ type search struct {
 func (p *Pool) searchLoop(ctx context.Context) {
 	roundsAlone := 0
 	membersContacted := false
+	var seedLost time.Time // zero unless this node is seedless
 	for {
 		contactMembers := !membersContacted && p.aliveOthers() > 0
 		p.searchRound(ctx, contactMembers)
@@ -73,18 +74,45 @@ func (p *Pool) searchLoop(ctx context.Context) {
 			roundsAlone, membersContacted = 0, contactMembers || membersContacted
 		}
 		pause := p.searchPause(roundsAlone, membersContacted)
-		p.search.mu.Lock()
-		p.search.next = time.Now().Add(pause)
-		p.search.mu.Unlock()
-		timer := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		case <-p.search.again:
-			timer.Stop()
+		isSeedless := p.isSeedless()
+		switch {
+		case !isSeedless:
+			seedLost = time.Time{}
+		case seedLost.IsZero():
+			seedLost = time.Now()
+		}
+		if isSeedless && time.Since(seedLost) < seedlessMax {
+			pause = p.cfg.Timing.seedlessPause()
+		}
+		if p.awaitRound(ctx, pause, isSeedless) {
 			roundsAlone, membersContacted = 0, false
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// awaitRound pauses the search, but not beyond the loss of the last seed. It reports whether this node has a new address.
+func (p *Pool) awaitRound(ctx context.Context, pause time.Duration, wasSeedless bool) (hasMoved bool) {
+	p.search.mu.Lock()
+	p.search.next = time.Now().Add(pause)
+	p.search.mu.Unlock()
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	for {
+		changed := p.Changed()
+		if !wasSeedless && p.isSeedless() {
+			return false
+		}
+		select {
+		case <-changed:
+		case <-p.search.again:
+			return true
 		case <-timer.C:
+			return false
+		case <-ctx.Done():
+			return false
 		}
 	}
 }
@@ -124,15 +152,15 @@ func (p *Pool) searchPause(roundsAlone int, membersContacted bool) time.Duration
 // searchRound tries every address once. With contactMembers it also contacts the known
 // members, so that they learn of this node directly.
 func (p *Pool) searchRound(ctx context.Context, contactMembers bool) {
-	tries, listed := p.tryAll(ctx, contactMembers)
+	tries, listing := p.tryAll(ctx, contactMembers)
 	if ctx.Err() != nil {
 		return
 	}
 	s := &p.search
 	s.mu.Lock()
 	s.rounds++
-	isNews := !s.searched || !slices.Equal(s.listed, listed)
-	s.tries, s.listed, s.searched = tries, listed, true
+	isNews := !s.searched || !slices.Equal(s.listing.whole(), listing.whole())
+	s.tries, s.listing, s.searched = tries, listing, true
 	s.mu.Unlock()
 	if isNews {
 		p.members.announceChange()
@@ -285,7 +313,7 @@ func (p *Pool) Searched() bool {
 func (p *Pool) Listed() []string {
 	p.search.mu.Lock()
 	defer p.search.mu.Unlock()
-	return slices.Clone(p.search.listed)
+	return slices.Clone(p.search.listing.whole())
 }
 
 // AwaitsSources reports whether a join source has yet to respond or fail for the first time. It may lead to nodes that this one

@@ -39,17 +39,15 @@ type round struct {
 	mu      sync.Mutex
 	seen    map[netip.AddrPort]bool
 	claimed int
-	listed  []string // what the sources have given, except this node's addresses
-	hasGaps bool     // a source or a name has failed
+	listing listing
 }
 
 func newRound(ctx context.Context, p *Pool) *round {
 	return &round{p: p, ctx: ctx, slots: make(chan struct{}, roundParallel), seen: map[netip.AddrPort]bool{}}
 }
 
-// tryAll tries the addresses that this node knows and those of the configured sources, and returns the results. For the
-// second, see Pool.Listed.
-func (p *Pool) tryAll(ctx context.Context, contactMembers bool) (_ []JoinTry, listed []string) {
+// tryAll tries the addresses that this node knows and those of the configured sources, and returns the results.
+func (p *Pool) tryAll(ctx context.Context, contactMembers bool) ([]JoinTry, listing) {
 	r := newRound(ctx, p)
 	known := r.knownAddrs(contactMembers)
 	p.members.beginListing(p.transport.ring.Load().plain() == nil)
@@ -58,10 +56,8 @@ func (p *Pool) tryAll(ctx context.Context, contactMembers bool) (_ []JoinTry, li
 	knownTried.Go(func() { tries = known.try() })
 	configured := r.trySources(p.sources, func() { p.search.sourcesAsked.Add(1) })
 	knownTried.Wait()
-	if !r.hasGaps {
-		listed = slices.Compact(slices.Sorted(slices.Values(r.listed)))
-	}
-	return slices.Concat(configured, tries), listed
+	r.listing.others = slices.Compact(slices.Sorted(slices.Values(r.listing.others)))
+	return slices.Concat(configured, tries), r.listing
 }
 
 // knownAddrs must be called before the round has other goroutines.
@@ -96,7 +92,7 @@ func (r *round) trySources(sources []Discoverer, onAsked func()) []JoinTry {
 			c.failed(s.String(), "", err)
 			found := c.names(s.String(), addrs)
 			r.p.members.noteListed(found)
-			r.noteListed(found, slices.ContainsFunc(c.tries, func(t JoinTry) bool { return t.Err != "" }))
+			r.noteListed(found, err != nil, slices.ContainsFunc(c.tries, func(t JoinTry) bool { return t.Err != "" }))
 			onAsked()
 			tries[i] = c.try()
 		})
@@ -105,13 +101,16 @@ func (r *round) trySources(sources []Discoverer, onAsked func()) []JoinTry {
 	return slices.Concat(tries...)
 }
 
-func (r *round) noteListed(addrs []netip.AddrPort, hasGaps bool) {
+func (r *round) noteListed(addrs []netip.AddrPort, hasFailedSource, hasFailure bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hasGaps = r.hasGaps || hasGaps
+	l := &r.listing
+	l.hasFailedSource, l.hasFailure = l.hasFailedSource || hasFailedSource, l.hasFailure || hasFailure
 	for _, addr := range addrs {
-		if !r.p.list.Load().own[addr] {
-			r.listed = append(r.listed, addr.String())
+		if r.p.list.Load().own[addr] {
+			l.hasSelf = true
+		} else {
+			l.others = append(l.others, addr.String())
 		}
 	}
 }

@@ -164,7 +164,8 @@ func (m *Member) Join() error {
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
 		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
-		Settle: g.Timing.Settle, Listed: pool.Listed, Form: m.Node().Form, Join: m.Node().Join, Logger: n.Logger,
+		Settle: g.Timing.Settle, Listed: pool.Listed, FoundWithin: pool.FoundWithin(),
+		Form: m.Node().Form, Join: m.Node().Join, Logger: n.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("form a cluster: %w", err)
