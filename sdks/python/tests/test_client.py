@@ -14,7 +14,7 @@ from unittest import mock
 import grpc
 
 import diarchy
-from diarchy import If, Op, _background, _kv, aio
+from diarchy import If, Op, _background, _blocking, _kv, aio
 from diarchy.aio import _cluster, _link, _retry, _settings, _stream
 
 NODE = os.environ.get("DIARCHY_TEST_NODE", "")
@@ -62,6 +62,13 @@ class PureTest(unittest.TestCase):
                         _kv.Reader(data).page()
                     case code:
                         _kv.Reader(data).outcome(None, code)
+
+    def test_numbers_have_up_to_64_bits(self):
+        numbers = [n for bits in range(65) for n in ((1 << bits) - 1, 1 << bits) if n < 1 << 64]
+        reader = _kv.Reader(_kv.pack(*numbers))
+        self.assertEqual([reader.number() for _ in numbers], numbers)
+        for data in (b"", b"\x80", b"\xff" * 9 + b"\x02", b"\x80" * 10 + b"\x00"):
+            self.assertRaises(diarchy.Error, _kv.Reader(data).number)
 
     def test_clients_refuse_green_threads(self):
         for part, module, cause in (
@@ -225,6 +232,17 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
             with mock.patch("diarchy._job.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
                 self.assertRaises(KeyboardInterrupt, lock.__exit__, None, None, None)
             await self.kv.lock("late", wait=60).acquire()
+
+    async def test_blocking_streams_change_threads_once_for_a_page(self):
+        keys = [f"many/{i:03}" for i in range(400)]  # more than a watch's credit
+        await asyncio.gather(*(self.kv.put(key, bytes(1000)) for key in keys))
+        with diarchy.Client(NODE, timeout=60) as client, mock.patch.object(_blocking, "Job", wraps=_blocking.Job) as job:
+            changes = client.kv("kv").watch("many/")
+            self.assertEqual([next(changes).item.key for _ in keys], keys)
+            items = client.kv("kv").items("many/")
+            self.assertEqual([next(items).key for _ in keys[:200]], keys[:200])
+            self.assertLess(job.call_count, 100)
+        self.assertRaisesRegex(diarchy.Error, "closed", next, items)
 
     async def test_close_ends_all_that_waits(self):
         before = asyncio.all_tasks()

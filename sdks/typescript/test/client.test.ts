@@ -11,7 +11,7 @@ import tls, { createSecureContext } from "node:tls";
 import { Client, DiarchyError, If, Op } from "diarchy";
 
 import { Cluster } from "../src/client/cluster.js";
-import { Code, Reader } from "../src/client/encoding.js";
+import { Code, pack, Reader } from "../src/client/encoding.js";
 import { parse, stringify } from "../src/client/json.js";
 import { Link } from "../src/client/link.js";
 import { AFTER_PAUSE, BRIEFLY, ELSEWHERE } from "../src/client/retry.js";
@@ -40,6 +40,17 @@ test("another machine's answer is only an error", () => {
       assert(error instanceof DiarchyError, error as Error);
     }
   }
+});
+
+test("numbers have up to 64 bits, and items share no memory with their page", () => {
+  const numbers = Array.from({ length: 64 }, (_, bits) => [1n << BigInt(bits), (2n << BigInt(bits)) - 1n]).flat();
+  const page = pack(...numbers, Buffer.from("é"), Buffer.from("value"), 7, 0);
+  const reader = new Reader(page);
+  for (const number of numbers) assert.equal(reader.unsigned(), number);
+  const item = reader.item();
+  page.fill(0);
+  assert.deepEqual([item.key, item.keyBytes.length, item.text(), item.revision, item.expires], ["é", 2, "value", 7n, undefined]);
+  assert.throws(() => new Reader(Uint8Array.of(...Array<number>(9).fill(0xff), 2)).unsigned(), DiarchyError);
 });
 
 test("JSON keeps integers of 64 bits", () => {

@@ -47,16 +47,19 @@ def _closing(method: Callable[[Any], Coroutine[Any, Any, None]]) -> Callable[[An
 
 def _iterating(
     method: Callable[Concatenate[Any, P], AsyncGenerator[T, None]],
+    in_pages: Callable[Concatenate[Any, P], AsyncGenerator[list[T], None]],
 ) -> Callable[Concatenate[Any, P], Generator[T, None, None]]:
+    """Takes the name and the documentation of `method`, and the values from `in_pages`."""
+
     @functools.wraps(method)
     def iterate(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
-        values = method(self._aio, *args, **kwargs)  # its loop closes it once this generator has let go of it
+        pages = in_pages(self._aio, *args, **kwargs)  # its loop closes it once this generator has let go of it
 
-        async def step() -> T | None:
-            return await anext(values, None)
+        async def step() -> list[T] | None:
+            return await anext(pages, None)
 
-        while (value := Job(step).result()) is not None:
-            yield value
+        while (page := Job(step).result()) is not None:
+            yield from self._aio._scopes.values_of(page)
 
     return iterate
 
@@ -121,7 +124,7 @@ class Group:
 
     propose = _request(aio.Group.propose)
     query = _request(aio.Group.query)
-    events = _iterating(aio.Group.events)
+    events = _iterating(aio.Group.events, aio.Group._event_pages)
     session = _wrapping(aio.Group.session, Session)
     create_consumer = _blocking(aio.Group.create_consumer)
     consumers = _blocking(aio.Group.consumers)
@@ -216,13 +219,13 @@ class KV:
         self._aio = kv
 
     get = _request(aio.KV.get)
-    items = _iterating(aio.KV.items)
+    items = _iterating(aio.KV.items, aio.KV._item_pages)
     put = _request(aio.KV.put)
     delete = _request(aio.KV.delete)
     add = _request(aio.KV.add)
     append = _request(aio.KV.append)
     transact = _request(aio.KV.transact)
-    watch = _iterating(aio.KV.watch)
+    watch = _iterating(aio.KV.watch, aio.KV._change_pages)
     lock = _wrapping(aio.KV.lock, Lock)
 
     def put_in_session(self, session: Session, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:

@@ -13,7 +13,7 @@ from ._values import Token, to_bytes, to_datetime, to_text
 PUT, DELETE, CAS, DELETE_IF, APPEND, ADD, GET, TXN, LIST, WATCH, PUT_IN_SESSION, LOCK = range(1, 13)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class Item:
     """A key with its value. `revision` is the number of the command that last wrote it."""
 
@@ -21,6 +21,10 @@ class Item:
     value: bytes
     revision: int
     expires: datetime | None
+
+    def __init__(self, key: str, value: bytes, revision: int, expires: datetime | None) -> None:
+        fields = self.__dict__  # twice as fast as the method that a frozen dataclass gets
+        fields["key"], fields["value"], fields["revision"], fields["expires"] = key, value, revision, expires
 
 
 @dataclass(frozen=True)
@@ -42,15 +46,20 @@ class Outcome:
 
 ChangeKind = Literal["existing", "written", "deleted", "expired", "progress"]
 _KINDS: dict[int, ChangeKind] = {1: "existing", 2: "written", 3: "deleted", 4: "expired"}
+_EXISTING_WITHOUT_POINT = bytes([1, 0, 0, 0])  # how each item of a watch's first pass begins
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class Change:
     """One step of a watch. "progress" has no item. There is no position until all existing items have come."""
 
     kind: ChangeKind
     item: Item | None
     position: str | None
+
+    def __init__(self, kind: ChangeKind, item: Item | None, position: str | None) -> None:
+        fields = self.__dict__  # as in Item
+        fields["kind"], fields["item"], fields["position"] = kind, item, position
 
 
 def pack(*fields: int | str | bytes) -> bytes:
@@ -156,21 +165,26 @@ class Reader:
             self.expect(False)
         return self._data[end - size : end]
 
+    def skip(self, expected: bytes) -> bool:
+        """Takes these bytes, if they come next."""
+        if are_next := self._data.startswith(expected, self._at):
+            self._at += len(expected)
+        return are_next
+
     def number(self) -> int:
-        at = self._at
-        if at < len(self._data) and (value := self._data[at]) < 0x80:  # most are, and a watch reads eight for each item
-            self._at = at + 1
-            return value
+        data, at = self._data, self._at
         value = shift = 0
-        byte = 0x80
-        for byte in self._data[self._at : self._at + 10]:
-            value |= (byte & 0x7F) << shift
-            shift += 7
-            if byte < 0x80:
-                break
-        self._at += shift // 7
-        self.expect(byte < 0x80 and value < 1 << 64)
-        return value
+        try:
+            while (byte := data[at]) > 0x7F and shift < 63:
+                value |= (byte & 0x7F) << shift
+                at += 1
+                shift += 7
+        except IndexError:
+            self.expect(False)
+        if shift == 63:
+            self.expect(byte <= 1)
+        self._at = at + 1
+        return value | byte << shift
 
     def signed(self) -> int:
         value = self.number()
@@ -238,8 +252,12 @@ class Watch:
         self.history, self._mark = history, history[:4]
         changes = []
         for _ in range(reader.number()):
-            kind, position, item = reader.number(), self.position(reader.point()), reader.item()
-            reader.expect(kind in _KINDS)
+            if self._listing and reader.skip(_EXISTING_WITHOUT_POINT):
+                kind, position = 1, None
+            else:
+                kind, position = reader.number(), self.position(reader.point())
+                reader.expect(kind in _KINDS)
+            item = reader.item()
             changes.append(Change(_KINDS[kind], item, position))
             if _KINDS[kind] == "existing":
                 self._listed = item.key

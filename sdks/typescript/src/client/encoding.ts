@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 
 import { shareAcrossCopies } from "../copies.js";
 import { Conflict, DiarchyError, type Happened, Refused } from "../errors.js";
-import { Payload, type Result, toDate, type Token, toText } from "./values.js";
+import { Payload, type Result, toDate, type Token } from "./values.js";
 import { milliseconds } from "./waiting.js";
 
 export enum Code {
@@ -37,10 +37,10 @@ export class Item extends Payload {
   readonly expires: Date | undefined;
 
   /** @internal */
-  constructor(key: Uint8Array, value: Uint8Array, revision: bigint, expires: bigint) {
+  constructor(key: string, keyBytes: Uint8Array, value: Uint8Array, revision: bigint, expires: bigint) {
     super(value);
-    this.key = toText(key);
-    this.keyBytes = key;
+    this.key = key;
+    this.keyBytes = keyBytes;
     this.revision = revision;
     this.expires = expires ? toDate(expires) : undefined;
   }
@@ -179,11 +179,13 @@ export function transaction(conditions: readonly If[], then: readonly Op[], othe
 /** Takes fields from the front of an answer. `happened` is for the error if they are not there. */
 export class Reader {
   readonly #data: Uint8Array;
+  readonly #text: Buffer; // the same memory
   readonly #happened: Happened;
   #at = 0;
 
   constructor(data: Uint8Array, happened: Happened = "no") {
-    this.#data = data;
+    this.#data = new Uint8Array(data.buffer, data.byteOffset, data.length); // a Buffer's slice would not copy
+    this.#text = Buffer.from(data.buffer, data.byteOffset, data.length);
     this.#happened = happened;
   }
 
@@ -205,10 +207,28 @@ export class Reader {
   /** Returns a copy, so that an item that is kept does not keep its whole page. */
   take(size: number): Uint8Array {
     this.expect(size <= this.#data.length - this.#at);
-    return new Uint8Array(this.#data.subarray(this.#at, (this.#at += size)));
+    return this.#data.slice(this.#at, (this.#at += size));
+  }
+
+  /** A length or a count. */
+  size(): number {
+    return Number(this.#uvarint());
   }
 
   unsigned(): bigint {
+    const value = this.#uvarint();
+    return value === 0 ? 0n : BigInt(value);
+  }
+
+  /** Returns a bigint only beyond 49 bits, because each operation on one allocates. */
+  #uvarint(): number | bigint {
+    const start = this.#at;
+    for (let value = 0, weight = 1; this.#at < start + 7; weight *= 0x80) {
+      const byte = this.byte();
+      value += (byte & 0x7f) * weight;
+      if (byte < 0x80) return value;
+    }
+    this.#at = start;
     for (let value = 0n, shift = 0n; ; shift += 7n) {
       const byte = this.byte();
       value |= BigInt(byte & 0x7f) << shift;
@@ -219,18 +239,20 @@ export class Reader {
 
   signed(): bigint {
     const value = this.unsigned();
-    return (value >> 1n) ^ -(value & 1n);
+    return value && (value >> 1n) ^ -(value & 1n);
   }
 
   /** A count, and that many elements. */
   list<T>(element: () => T): T[] {
     const all = [];
-    for (let left = this.unsigned(); left > 0n; left--) all.push(element());
+    for (let left = this.size(); left > 0; left--) all.push(element());
     return all;
   }
 
   item(): Item {
-    return new Item(this.take(Number(this.unsigned())), this.take(Number(this.unsigned())), this.unsigned(), this.signed());
+    const key = this.take(this.size());
+    const text = this.#text.toString("utf8", this.#at - key.length, this.#at);
+    return new Item(text, key, this.take(this.size()), this.unsigned(), this.signed());
   }
 
   code(...expected: Code[]): Code {

@@ -55,6 +55,7 @@ export class Watch {
     const data = pack(Code.Watch, this.#prefix, this.#listed, this.#keysOnly, this.#begin, this.#listing, ...this.#point);
     const requests = new PassThrough({ objectMode: true });
     requests.write({ id: 1n, group, data, position: this.#position() ?? "0", history: this.#history, credit: CREDIT_BYTES });
+    let taken = 0; // bytes for which no credit was sent yet
     try {
       for await (const { answers } of link.stream((rpc, call) => rpc.watchKeys(requests, call), signal)) {
         for (const { answer, history, progress, error } of answers) {
@@ -62,7 +63,11 @@ export class Watch {
           const changes = this.advance(answer, history);
           const position = this.#position();
           yield progress && position ? [...changes, { kind: "progress", position }] : changes;
-          requests.write({ id: 1n, credit: answer.length });
+          taken += answer.length;
+        }
+        if (taken >= CREDIT_BYTES / 4) {
+          requests.write({ id: 1n, credit: taken });
+          taken = 0;
         }
       }
     } finally {

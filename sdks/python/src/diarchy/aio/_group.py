@@ -34,7 +34,7 @@ class Group(Consumers):
     def _owns(self, session: Session) -> bool:
         return session._group == self._name and session._scopes is self._scopes
 
-    def _follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
+    def _follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[list[T], None]:
         return self._scopes.iterate(lambda scope: Attempts(scope.route(self._name), None).follow(read))
 
     async def propose(
@@ -138,6 +138,11 @@ class Group(Consumers):
         They begin after an event's position, after a result's token, or else with the iteration. If you store
         positions, ask for `progress`, or that of a quiet topic becomes too old.
         """
+        return self._scopes.flatten(self._event_pages(topic, prefix=prefix, after=after, progress=progress))
+
+    def _event_pages(
+        self, topic: str, *, prefix: bool = False, after: str | Token | None = None, progress: bool = False
+    ) -> AsyncGenerator[list[Event], None]:
         start = {"after": after} if isinstance(after, str) else {"after_command": _token(after)}
         request = pb.EventsRequest(group=self._name, topic=to_bytes(topic), prefix=prefix, **start)
 

@@ -293,8 +293,8 @@ class Attempts:
             self.maybe = self.collided = True
             raise Error(_COLLIDED, "outcome_unknown", Happened.MAYBE) from None
 
-    async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
-        """Yields from one node after another. `read` goes on where it has stopped, and ends only by an error."""
+    async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[list[T], None]:
+        """Yields pages from one node after another. `read` goes on where it has stopped, and ends only by an error."""
         self._deadline = time.monotonic() + self._cluster.timeout  # from the start of the iteration, until the first page
         unreached = 0
         while True:
@@ -304,8 +304,8 @@ class Attempts:
                     while True:
                         page = await self._next_page(pages)
                         self._deadline = math.inf
-                        for value in page:
-                            yield value
+                        if page:
+                            yield page
             except Error as error:
                 if time.monotonic() - self.sent > self._cluster.dead_after:
                     self._failures = 0

@@ -4,10 +4,11 @@ import asyncio
 import contextlib
 import functools
 import weakref
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
 from .. import _background
+from .._errors import Error
 from .._forks import Process, check_grpc, this_process
 from ._cluster import Cluster
 from ._retry import Route
@@ -15,6 +16,8 @@ from ._session import Session
 from ._settings import Settings
 
 T = TypeVar("T")
+
+_STREAM_HAS_MOVED = "this stream was started in another process or event loop: start a new one"
 
 
 class Scope:
@@ -118,7 +121,7 @@ class Scopes:
                         scope.streams.discard(values)
                     scope.cluster.check_open()
                     if self.current() is not scope:
-                        raise RuntimeError("this stream was started in another process or event loop: start a new one")
+                        raise RuntimeError(_STREAM_HAS_MOVED)
             return
         values = self.iterate(start)  # the background loop closes it once this generator has let go of it
 
@@ -127,6 +130,23 @@ class Scopes:
 
         while (following := await _background.run(step)) is not None:
             yield following
+
+    async def flatten(self, pages: AsyncGenerator[list[T], None]) -> AsyncGenerator[T, None]:
+        """Streams pass whole pages between layers and threads, because each step costs more than decoding a value."""
+        async with contextlib.aclosing(pages):
+            async for page in pages:
+                for value in self.values_of(page):
+                    yield value
+
+    def values_of(self, page: list[T]) -> Iterator[T]:
+        """For any thread. It raises as soon as the client is closed, or in a forked process."""
+        process = this_process()
+        for value in page:
+            yield value
+            if self._is_closed:
+                raise Error("the client has been closed", "closed")
+            if this_process() != process:
+                raise RuntimeError(_STREAM_HAS_MOVED)
 
     async def close(self) -> None:
         for scope in self._own():

@@ -31,7 +31,7 @@ class KV:
     """A group that runs the key-value machine. Changes are executed exactly once, as by Group.propose."""
 
     def __init__(self, group: Group) -> None:
-        self._group = group
+        self._group, self._scopes = group, group._scopes
 
     async def get(
         self, key: str, *, consistency: Consistency = "linearizable", after: Token | None = None, timeout: float | None = None
@@ -44,13 +44,21 @@ class KV:
         self, prefix: str = "", *, keys_only: bool = False, consistency: Consistency = "linearizable"
     ) -> AsyncGenerator[Item, None]:
         """Yields items in the order of their keys. Each page of up to 1,000 is a read of its own."""
+        async with contextlib.aclosing(self._item_pages(prefix, keys_only=keys_only, consistency=consistency)) as pages:
+            async for page in pages:
+                for item in page:
+                    yield item
+
+    async def _item_pages(
+        self, prefix: str = "", *, keys_only: bool = False, consistency: Consistency = "linearizable"
+    ) -> AsyncGenerator[list[Item], None]:
         last, more = "", True
         while more:
             result = await self._group.query(pack(_kv.LIST, blob(prefix), last, 0, keys_only), consistency=consistency)
             page, more = Reader(result.value).page()
-            for item in page:
-                last = item.key
-                yield item
+            if page:
+                last = page[-1].key
+                yield page
 
     async def put(
         self,
@@ -106,6 +114,11 @@ class KV:
 
     def watch(self, prefix: str = "", *, after: str | None = None, keys_only: bool = False) -> AsyncGenerator[Change, None]:
         """Yields the existing items and then every change, or only the changes `after` a position or "now"."""
+        return self._scopes.flatten(self._change_pages(prefix, after=after, keys_only=keys_only))
+
+    def _change_pages(
+        self, prefix: str = "", *, after: str | None = None, keys_only: bool = False
+    ) -> AsyncGenerator[list[Change], None]:
         watch = _kv.Watch(prefix, keys_only, after)
 
         async def read(link: Link) -> AsyncGenerator[list[Change], None]:
@@ -118,6 +131,7 @@ class KV:
                 credit=_WATCH_CREDIT,
             )
             credits = asyncio.Queue[int]()  # their sum is bounded by what the node may send
+            taken = 0  # bytes for which no credit was sent yet
 
             async def requests() -> AsyncGenerator[Any, None]:
                 yield first
@@ -133,7 +147,10 @@ class KV:
                             yield watch.advance(answer.answer, answer.history)
                             if answer.progress:
                                 yield [Change("progress", None, watch.position())]
-                            credits.put_nowait(len(answer.answer))
+                            taken += len(answer.answer)
+                        if taken >= _WATCH_CREDIT // 4:  # a message costs about as much as decoding an answer
+                            credits.put_nowait(taken)
+                            taken = 0
             finally:
                 credits.put_nowait(0)
 
