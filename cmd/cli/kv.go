@@ -338,7 +338,7 @@ func printItems(cmd *cobra.Command, items []kv.Item, more bool) error {
 	}
 	rows := make([][]string, len(items))
 	for n, i := range items {
-		rows[n] = []string{printable(i.Key), printable(string(i.Value)), fmt.Sprint(i.Revision)}
+		rows[n] = []string{printable(i.Key), printable(string(i.Value)), strconv.FormatUint(i.Revision, 10)}
 	}
 	if err := writeTable(cmd.OutOrStdout(), []string{"KEY", "VALUE", "REVISION"}, rows); err != nil {
 		return err
@@ -354,12 +354,27 @@ func printable(s string) string {
 	const width = 64
 	needsEscape := func(r rune) bool { return r == '"' || r == '\\' || !strconv.IsPrint(r) }
 	if s == "" || !utf8.ValidString(s) || strings.ContainsFunc(s, needsEscape) {
-		s = strconv.Quote(firstRunes(s, width)) // the rest would be cut off anyway
+		s = strconv.Quote(quotedWithin(s, width))
 	}
 	if start := firstRunes(s, width); start != s {
 		return start + "…"
 	}
 	return s
+}
+
+// quotedWithin returns a start of s that still fills the width when it is quoted.
+func quotedWithin(s string, width int) string {
+	end := 0
+	for end < len(s) && width > 0 {
+		r, size := utf8.DecodeRuneInString(s[end:])
+		if r == utf8.RuneError && size == 1 {
+			width -= len(`\xff`)
+		} else {
+			width--
+		}
+		end += size
+	}
+	return s[:end]
 }
 
 func firstRunes(s string, n int) string {

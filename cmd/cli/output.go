@@ -1,13 +1,12 @@
 package cli
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 
@@ -48,20 +47,31 @@ func table(cmd *cobra.Command, value any, headings []string, rows [][]string) er
 	return writeTable(cmd.OutOrStdout(), headings, rows)
 }
 
+// writeTable pads all cells but the last of each row. A tabwriter takes several times as long for a list of keys.
 func writeTable(w io.Writer, headings []string, rows [][]string) error {
-	var text bytes.Buffer // a tabwriter writes each cell and each padding alone
-	t := tabwriter.NewWriter(&text, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, strings.Join(headings, "\t"))
+	const gap = 2
+	rows = append([][]string{headings}, rows...)
+	var widths []int
 	for _, r := range rows {
-		cells := make([]string, len(r))
-		for i := range r {
-			cells[i] = display.Cell(r[i])
+		for i := range len(r) - 1 {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[i] = max(widths[i], utf8.RuneCountInString(display.Cell(r[i])))
 		}
-		fmt.Fprintln(t, strings.Join(cells, "\t"))
 	}
-	_ = t.Flush() // a buffer takes everything
-	_, err := w.Write(text.Bytes())
-	return err
+	out := bufio.NewWriterSize(w, 64<<10) // Flush returns the first error
+	for _, r := range rows {
+		for i := range r {
+			cell := display.Cell(r[i])
+			_, _ = out.WriteString(cell)
+			if i < len(r)-1 {
+				_, _ = out.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell)+gap))
+			}
+		}
+		_ = out.WriteByte('\n')
+	}
+	return out.Flush()
 }
 
 // done prints a formatted line. With -o json it prints the value instead.
