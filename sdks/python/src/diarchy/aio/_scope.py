@@ -146,6 +146,7 @@ class Scopes:
             if self._is_closed:
                 raise Error("the client has been closed", "closed")
             if this_process() != process:
+                check_grpc()  # its error says more
                 raise RuntimeError(_STREAM_HAS_MOVED)
 
     async def close(self) -> None:
