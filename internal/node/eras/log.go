@@ -181,7 +181,9 @@ func (l *Log) ReadsAtFollowers() bool {
 func (l *Log) Read(ctx context.Context, atFollower bool, done func(engine.Position, error)) {
 	e := l.row.Load().now
 	answer := func(at engine.Position, err error) {
-		if err != nil || e.isSettled(at) {
+		// Without a next era, a follower is like one that has not heard of a switch. If it lags, it must not hold the read.
+		expectsNoSeal := atFollower && l.row.Load().next == nil && e.sealed() == 0
+		if err != nil || expectsNoSeal || e.isSettled(at) {
 			done(e.readAnswer(at, err))
 			return
 		}

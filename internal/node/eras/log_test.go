@@ -115,6 +115,34 @@ func TestReadPastAnUnseenSeal(t *testing.T) {
 	}
 }
 
+// following is an engine whose leader names the read index at once.
+type following struct{ *scripted }
+
+func (e following) ReadIndexAtFollower(done func(engine.Position, error)) {
+	done(e.ReadIndex(context.Background()))
+}
+
+func TestFollowerWaitsForItsLogOnlyDuringASwitch(t *testing.T) {
+	withRig(t, Era{}, func(r *rig) {
+		r.row.Load().now.engine = following{r.old}
+		read := func(at engine.Position) {
+			r.old.readIndex = at
+			r.Read(r.t.Context(), true, func(at engine.Position, err error) { r.note("read", result(at, err)) })
+		}
+		r.prepare(7)
+		read(1)
+		r.expect()
+		r.old.announce("a")
+		r.expect("a@1 through 1", "read at 1")
+		r.must(r.Cancel(r.t.Context()))
+		read(2)
+		r.expect("read at 2")
+		r.old.announce("S7")
+		read(2)
+		r.expect("through 2", "read no")
+	})
+}
+
 func TestReadsThatCannotBeAnswered(t *testing.T) {
 	withRig(t, Era{MayEnd: true}, func(r *rig) {
 		r.old.readIndex = 1
