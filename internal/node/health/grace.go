@@ -22,7 +22,7 @@ func (e *examination) excuseStragglers(reports Reports, leader *Report) {
 		switch r := &e.Replicas[i]; {
 		case r.Warning != "":
 		case isSwitching && awaitsSeal(r, leader):
-			e.add(service.Note, "switching", r.Name, "the group is switching engines: replica %s is still on the old one", r.Name)
+			e.noteSwitching(r.Name, "replica "+r.Name+" has not left the old one yet")
 			e.excused = append(e.excused, r.Node)
 		case reports[r.Node].New && isStartingUp(r, leader.Followers[r.Node]):
 			e.add(service.Note, Forming, r.Name, "the group is new: replica %s is still starting", r.Name)

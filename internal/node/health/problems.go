@@ -36,7 +36,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e := &examination{s, g, gs, away, []service.Problem{}, nil}
 	if e.isForming(reports) {
 		if e.Switch != nil {
-			e.add(service.Note, "switching", "", "the group is switching engines: its replicas are starting the new one")
+			e.noteSwitching("", "its replicas are starting the new one")
 		} else {
 			e.add(service.Note, Forming, "", "the group is new: its replicas are starting and electing a leader")
 		}

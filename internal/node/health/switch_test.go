@@ -46,5 +46,10 @@ func TestSwitchThatTakesLong(t *testing.T) {
 		if c := Of(&gs, "c").Condition; got.Severity != x.severity || !strings.Contains(got.Text, x.text) || c != x.conditionOfC {
 			t.Errorf("%+v: %s, %+v", x, c, got)
 		}
+		s.Groups[0].Switch.Leaves = "d"
+		text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n")
+		if strings.Contains(strings.ReplaceAll(text, "diarchy group engine", ""), "engine") {
+			t.Errorf("a change of members is described as a switch of engines: %s", text)
+		}
 	}
 }
