@@ -166,6 +166,24 @@ func TestSingleReplicaWithFixedMembersMovesAndReturns_extended(t *testing.T) {
 	})
 }
 
+func TestSingleReplicaWithFixedMembersGrowsAsAdvised_extended(t *testing.T) {
+	withPartialEngine(t, "aaaaa", nil, func(r partialRig) {
+		n := r.form(3)[0]
+		_, err := n.CreateGroup(r.ctx(time.Minute), partialSpec("notes"))
+		r.must(err)
+		for _, name := range []string{"n3", "n2"} {
+			r.drainAll(n, service.DrainRequest{Node: name, Shrink: true})
+			r.stop(name)
+		}
+		r.joinAll(n, "n4", "n5")
+		problems := r.awaitProblem(n, "group-too-small", "diarchy group promote notes").Problems
+		advice := problems[slices.IndexFunc(problems, func(p service.Problem) bool { return strings.Contains(p.Text, "promote") })].Command
+		promote := service.ChangeRequest{Op: engine.Promote, Node: strings.TrimPrefix(advice, "diarchy group promote notes ")}
+		r.must(n.ChangeMembership(r.ctx(time.Minute), "notes", promote))
+		r.awaitPlace(n, "notes", "AAA")
+	})
+}
+
 // It must vote without another change, which the two others could not make once one of them has died.
 func TestMemberThatHasMissedAChangeFoundsTheEra_extended(t *testing.T) {
 	onFixedEngines(t, 3, nil, func(r *erasRig) {

@@ -216,7 +216,7 @@ func trueFirst(a, b bool) int {
 // grow gives a group the next votes that it lacks: first the learners, and then one move that promotes them all.
 func (d *draft) grow(l *layout) bool {
 	votes := d.state.VotesToGain(l.Group.Group, len(l.voters))
-	if votes == 0 || votes > len(l.spare()) || len(l.voters) == 1 && l.ChangesByEras(d.state) { // the last could stay at two voters
+	if votes == 0 || votes > len(l.spare()) || l.GrowsOnlyByHand(d.state, len(l.voters)) {
 		return false
 	}
 	add, promote := service.RestoreVoters, service.RestoreVoters

@@ -59,6 +59,10 @@ func (g *Group) ChangesByEras(s *State) bool {
 	return s.FeatureLevel() >= level.MembersByEras && !g.System && g.HasOnlyVoters(s)
 }
 
+// GrowsOnlyByHand reports whether the cluster leaves it to an operator to add the group's next voter. Without learners, one
+// voter becomes two before the new one has shown that it works, and the group then stops with the loss of either.
+func (g *Group) GrowsOnlyByHand(s *State, voters int) bool { return voters == 1 && g.ChangesByEras(s) }
+
 // HasFixedMembers reports whether the group cannot change its members in any way.
 func (g *Group) HasFixedMembers(s *State) bool { return g.HasOnlyVoters(s) && !g.ChangesByEras(s) }
 

@@ -52,13 +52,17 @@ func (e *examination) checkPlacement() {
 	}
 	spare := SpreadOf(e.state, others)
 	votes := e.state.VotesToGain(e.group, len(voters))
+	const gaveUpVotes = "the group has %d of its %d voters: it gave up votes for lack of nodes, and the cluster has more nodes now"
 	switch grows := votes > 0 && votes <= len(others); {
 	case grows && e.state.SystemMayGrow(e.group):
 		e.addMovable(systemTooSmall, "the loss of one node can stop the catalogue: it has %d of the 3 voters that the cluster has nodes for",
 			len(voters))
+	case grows && e.group.GrowsOnlyByHand(e.state, len(voters)) && !e.group.IsTied():
+		p := e.add(service.Warning, groupTooSmall, "", gaveUpVotes, 1, 1+e.group.Vacant)
+		advise(p, "; its engine has no learners, so the cluster does not add the second voter by itself: run '%s'",
+			e.command("promote", e.state.NameOf(e.state.Spare(e.group, "", others))))
 	case grows:
-		e.addMovable(groupTooSmall, "the group has %d of its %d voters: it gave up votes for lack of nodes, and the cluster has more nodes now",
-			len(voters), len(voters)+e.group.Vacant)
+		e.addMovable(groupTooSmall, gaveUpVotes, len(voters), len(voters)+e.group.Vacant)
 	case zoned:
 		e.checkZones(SpreadOf(e.state, voters), spare)
 	}
