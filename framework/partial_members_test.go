@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -163,6 +164,51 @@ func TestSingleReplicaWithFixedMembersMovesAndReturns_extended(t *testing.T) {
 		r.expectMembers("n3")
 		r.must(r.replace("n3", "n2")) // it still has the files of its first replica
 		r.expectMembers("n2")
+	})
+}
+
+// withoutRoom is an engine that stores no snapshot while a flag is set.
+type withoutRoom struct {
+	engine.Engine
+	isFull *atomic.Bool
+}
+
+func (e withoutRoom) Snapshot(ctx context.Context, at engine.Position, payload io.WriterTo) error {
+	if e.isFull.Load() {
+		return errors.New("no room")
+	}
+	return e.Engine.Snapshot(ctx, at, payload)
+}
+
+func TestSingleReplicaWithFixedMembersWaitsForItsJoinerOrStays_long(t *testing.T) {
+	var isFull atomic.Bool
+	small := func(c *NodeConfig) {
+		for name, d := range c.Engines {
+			if start := d.New; c.Name == "n3" && name != "raft" {
+				d.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+					e, err := start(ctx, c)
+					return withoutRoom{e, &isFull}, err
+				}
+				c.Engines[name] = d
+			}
+		}
+	}
+	onFixedEngines(t, 1, small, func(r *erasRig) {
+		r.join("n3")
+		isFull.Store(true)
+		moveHalfway := func() {
+			err := r.n.Replace(r.ctx(time.Minute), "notes", "n2", "n3", false) // longer than a move waits for a broken replica
+			if !errors.Is(err, engine.ErrMaybe) {
+				r.t.Fatalf("got %v", err)
+			}
+			r.write()
+		}
+		moveHalfway()
+		r.must(r.change(engine.Remove, "n3"))
+		r.expectMembers("n2")
+		moveHalfway()
+		isFull.Store(false)
+		r.expectMembers("n3")
 	})
 }
 

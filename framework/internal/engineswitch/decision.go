@@ -101,13 +101,15 @@ func baseOf(w *service.Switch, members map[engine.NodeID]memberEra) engine.Posit
 }
 
 // anchored reports whether a majority of the voters has a snapshot in the new era, and whether all members
-// that answer and are not quarantined have one.
+// that answer and are not quarantined have one. In an era of two, the majority leaves out the joiner: the group stops with
+// the loss of the other member anyway, and a joiner that cannot store the state could otherwise never be removed.
 func anchored(w *service.Switch, members map[engine.NodeID]memberEra) (majority, all bool) {
 	have, voters, all := 0, 0, true
 	for _, m := range w.Members {
 		s, answers := members[m.ID]
 		has := s.ID == w.To.ID && s.Anchored
-		if all = all && (has || !answers || s.quarantined); m.Suffrage != engine.Voter {
+		all = all && (has || !answers || s.quarantined)
+		if m.Suffrage != engine.Voter || m.ID == w.Joins && len(w.Members) == 2 {
 			continue
 		}
 		if voters++; has {

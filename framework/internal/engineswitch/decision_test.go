@@ -100,3 +100,12 @@ func TestWhenTheOldEraMayGo(t *testing.T) {
 		}
 	}
 }
+
+func TestEraOfTwoDoesNotNeedTheJoinersSnapshot(t *testing.T) {
+	w := &service.Switch{To: service.Era{ID: 7}, Members: threeAndALearner.Members[:2], Joins: "b"}
+	for states, want := range map[string][2]bool{"aa": {true, true}, "aw": {true, false}, "wa": {false, false}} {
+		if majority, all := anchored(w, members(states)); [2]bool{majority, all} != want {
+			t.Errorf("%s: a majority %t, all %t", states, majority, all)
+		}
+	}
+}

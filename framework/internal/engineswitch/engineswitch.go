@@ -17,7 +17,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
-// Config is what the helms of all replicas need of their node.
+// Config is what the switchers of all replicas need of their node.
 type Config struct {
 	// These are the fields of framework.NodeConfig with the same names.
 	ID                engine.NodeID

@@ -89,6 +89,8 @@ func (g Group) nextByEra(m *catalogue.Move, a Attempt) Step {
 		return held
 	}
 	switch {
+	case !joins && isFetching(fresh): // a single replica has moved halfway
+		return g.awaitJoiner(fresh)
 	case !joins:
 		return g.beginEra(m, "", m.From)
 	case m.InPlace() || leaves && len(g.Status.Membership.Members) > 1:
@@ -102,10 +104,19 @@ func (g Group) finishByEra(m *catalogue.Move, fresh *service.ReplicaStatus) Step
 	if m.To == "" || m.Back || m.Force || fresh.Condition.Works() {
 		return Step{Stage: catalogue.Finished}
 	}
+	return g.awaitJoiner(fresh)
+}
+
+// awaitJoiner waits for a new member. To copy the state, it may take as long as it needs.
+func (g Group) awaitJoiner(fresh *service.ReplicaStatus) Step {
 	step := g.await(fresh)
-	isFetching := runs(fresh) && !fresh.Era.Anchored && fresh.Condition != service.DiskFull
-	step.Stalled = step.Stalled && !isFetching || fresh.Era.Outside
+	step.Stalled = step.Stalled && !isFetching(fresh) || fresh.Era.Outside
 	return step
+}
+
+// isFetching reports whether a replica has yet to get its first snapshot in its era, and can.
+func isFetching(r *service.ReplicaStatus) bool {
+	return runs(r) && r.Era.Number > 0 && !r.Era.Anchored && r.Condition != service.DiskFull
 }
 
 func (g Group) beginEra(m *catalogue.Move, joins, leaves engine.NodeID) Step {

@@ -285,7 +285,11 @@ func (w *world) leadFinish(n *node) {
 	if n.now.leads == 0 {
 		return
 	}
-	if w.poll(n, func(s report) bool { return s.anchoredIn == r.to }).isMajority(r.members) || !w.keeps(majorityHasSnapshot) {
+	counted := r.members
+	if counted.size() == 2 {
+		counted &^= r.joins
+	}
+	if w.poll(n, func(s report) bool { return s.anchoredIn == r.to }).isMajority(counted) || !w.keeps(majorityHasSnapshot) {
 		w.tell(reached, eras{id: r.to, number: r.number + 1, base: n.now.base, at: r.at})
 	}
 }
