@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/framework/enginekit/runner"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/testkit/partial"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -293,7 +294,7 @@ func TestLostNodeWithFixedMembersIsReplacedAutomatically_extended(t *testing.T) 
 	})
 }
 
-func TestChangeOfFixedMembersNeedsAWorkingMajority(t *testing.T) {
+func TestChangeOfFixedMembersNeedsAWorkingMajority_extended(t *testing.T) {
 	onFixedEngines(t, 3, nil, func(r *erasRig) {
 		r.kill("n2")
 		r.write()
@@ -303,6 +304,19 @@ func TestChangeOfFixedMembersNeedsAWorkingMajority(t *testing.T) {
 			r.refused("add-learner", r.change(engine.AddLearner, "n1"), engine.ErrUnsupported, "'diarchy group promote notes NODE' adds a node as a voter")
 			r.refused("demote", r.change(engine.Demote, "n3"), engine.ErrUnsupported, "has no learners")
 		})
+	})
+}
+
+func TestChangeOfFixedMembersWaitsForAMemberThatIsAboutToWork_extended(t *testing.T) {
+	withPartialEngine(t, "aaaa", nil, func(p partialRig) {
+		r := newErasRig(p, "partial", 3)
+		follower := map[bool]string{true: "n2", false: "n3"}[r.leader() != "n2"]
+		r.stop(follower)
+		grown := make(chan error, 1)
+		go func() { grown <- r.change(engine.Promote, "n1") }()
+		time.Sleep(health.SilenceMax / 4)
+		r.start(follower)
+		r.must(<-grown)
 	})
 }
 

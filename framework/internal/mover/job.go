@@ -45,6 +45,7 @@ func (mv *Mover) examine(ctx context.Context, t router.Target) (plan.Group, erro
 // move waits until a move can begin, and carries it out. It returns the move, nil if none was needed.
 func (mv *Mover) move(ctx context.Context, t router.Target, force bool, choose func(plan.Group) (*catalogue.Move, error)) (*catalogue.Move, error) {
 	var waits error
+	var refused time.Time // since when too few members work
 	for {
 		mv.cfg.Catalogue.Renew(ctx)
 		g, err := mv.examine(ctx, t)
@@ -61,7 +62,13 @@ func (mv *Mover) move(ctx context.Context, t router.Target, force bool, choose f
 				return m, j.run(ctx)
 			}
 		}
-		if !plan.CanWait(err) {
+		// After an election or a restart, members count as working only once the leader has heard from them.
+		lacksQuorum := errors.Is(err, engine.ErrWouldLoseQuorum)
+		if !lacksQuorum || refused.IsZero() {
+			refused = time.Now()
+		}
+		mayPass := lacksQuorum && time.Since(refused) < health.SilenceMax
+		if !mayPass && !plan.CanWait(err) {
 			return nil, err
 		}
 		waits = router.RetryReason(ctx, waits, err)
@@ -169,10 +176,13 @@ func (j *job) result(g plan.Group) error {
 	if fresh := health.Of(g.Status, j.To); j.InPlace() {
 		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == "" && !fresh.Era.Outside
 	}
+	keptMembers := j.members != nil && *j.members == g.Status.Membership.ID
 	switch fresh, byEras := health.Of(g.Status, j.To), g.ChangesByEras(g.State); {
+	case byEras && j.aborted != nil && keptMembers:
+		return j.aborted
 	case done && byEras && j.To != "" && j.hasGivenUpOn(fresh):
 		return engine.ErrMaybe.Because("the members of group %q have changed, but the new %s: repair or replace it, see 'diarchy group status %[1]s'", g.Name, health.Describe(fresh))
-	case done && j.InPlace() && j.members != nil && *j.members == g.Status.Membership.ID: // it has started automatically meanwhile
+	case done && j.InPlace() && keptMembers: // it has started automatically meanwhile
 		return g.StaysInPlace(j.To)
 	case done && (!j.Back || byEras || j.From != "" && !j.InPlace()):
 		return nil

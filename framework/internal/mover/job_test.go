@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
@@ -28,6 +29,24 @@ func TestResultOfAnEndedMove(t *testing.T) {
 		g := plan.Group{State: new(catalogue.State), Group: &catalogue.Group{GroupInfo: service.GroupInfo{Placed: c.placed}}, Status: &service.GroupStatus{}}
 		if err := c.job.result(g); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
+func TestReplacementInPlaceThatIsGivenUpClaimsNoChange(t *testing.T) {
+	fixed := &catalogue.Compiled{Partial: map[string]catalogue.Restrictions{"paxos": {FixedMembers: true}}}
+	g := plan.Group{
+		State:  &catalogue.State{Level: level.MembersByEras, Nodes: []catalogue.Node{{ID: "a", Compiled: fixed}}},
+		Group:  &catalogue.Group{GroupInfo: service.GroupInfo{GroupSpec: service.GroupSpec{Engine: "paxos"}, Placed: []engine.NodeID{"a"}}},
+		Status: &service.GroupStatus{Replicas: []service.ReplicaStatus{{Node: "a", Suffrage: engine.Voter.String(), Condition: service.Unreachable}}},
+	}
+	reason := errors.New("its node is gone")
+	j := job{Move: catalogue.Move{From: "a", To: "a", Back: true}, aborted: reason, members: new(uint64(1))}
+	for members, want := range map[uint64]error{1: reason, 2: engine.ErrMaybe} {
+		g.Status.Membership.ID = members
+		err := j.result(g)
+		if !errors.Is(err, want) {
+			t.Errorf("with the members %d: got %v, want %v", members, err, want)
 		}
 	}
 }
