@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"testing"
@@ -45,8 +46,26 @@ func TestASeedFixesItsPlan(t *testing.T) {
 			}
 		}
 	}
-	if rare < 70 || rare > 130 {
-		t.Errorf("%d of 400 runs have a kind that one in four should have", rare)
+	if rare < 60 || rare > 110 {
+		t.Errorf("%d of 400 runs have a kind that about 85 should have", rare)
+	}
+}
+
+func TestCalmRunsGiveAStepItsTime(t *testing.T) {
+	kinds := []Kind{{Name: "long task", OneIn: 1, Most: 1, Shortest: time.Second, Longest: 25 * time.Second}}
+	for i := range 60 {
+		kinds = append(kinds, Kind{Name: fmt.Sprint("fault ", i), OneIn: 3, Most: 1})
+	}
+	calm := 0
+	for seed := range uint64(400) {
+		steps := Draw(seed, engines, kinds).Steps
+		task := steps[slices.IndexFunc(steps, func(s Step) bool { return s.Kind == "long task" })]
+		if len(steps) < 10 && task.For > 20*time.Second && task.At+task.For <= Length+time.Second {
+			calm++
+		}
+	}
+	if calm < 50 || calm > 110 {
+		t.Errorf("%d of 400 runs have few faults and time for the task, expected about 80", calm)
 	}
 }
 
