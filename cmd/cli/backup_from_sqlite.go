@@ -32,6 +32,7 @@ func backupFromSQLiteCommand() *cobra.Command {
 		Args: beforeDash("FILE", "PROGRAM", "OUT"),
 	}
 	cmd.Flags().StringArrayVar(&o.Drop, "drop-field", nil, "leave out this TABLE or TABLE.COLUMN of the file; may be repeated")
+	cmd.Flags().BoolVar(&o.AcceptLoss, "i-accept-loss", false, "import values that a column's type changes, as from '007' to 7")
 	plugin.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.Source = args[0]

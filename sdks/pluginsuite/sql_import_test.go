@@ -49,7 +49,7 @@ func madeInShell(t testing.TB, lines ...string) string {
 }
 
 func (p *probe) importFile(path string, drop ...string) (sqlimport.Report, error) {
-	return sqlimport.Run(p.t.Context(), p.Machine, p.opened, sqlimport.Options{Source: path, Dir: p.t.TempDir(), Drop: drop})
+	return sqlimport.Run(p.t.Context(), p.Machine, p.opened, sqlimport.Options{Source: path, Dir: p.t.TempDir(), Drop: drop, AcceptLoss: true})
 }
 
 func (p *probe) exportFile() string {
@@ -158,6 +158,19 @@ func warnsOfEndlessTriggers(t *testing.T, path probeProgram) {
 		}
 		p.run(thrown, "update notes set body = x'0304'") // a replay must give the result that earlier libraries gave
 		eventually.True(t, "the log names UPDATE OF", func() bool { return strings.Contains(readFile(t, p.logFile), "UPDATE OF") })
+	}
+}
+
+func refusesToChangeValues(t *testing.T, path probeProgram) {
+	run := func(zip string) error {
+		p := path.start(t, all{"create table places (zip integer)"})
+		source := madeInShell(t, "create table t (id, v); create table places (zip text); insert into places values ('"+zip+"');")
+		_, err := sqlimport.Run(t.Context(), p.Machine, p.opened, sqlimport.Options{Source: source, Dir: t.TempDir()})
+		return err
+	}
+	check(t, run("10115"))
+	if err := run("01067"); err == nil || !matches(err.Error(), `…places.zip: text such as "01067"…--i-accept-loss`) {
+		t.Errorf("a zip code that would lose its zero: %v", err)
 	}
 }
 

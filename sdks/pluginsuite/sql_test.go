@@ -81,6 +81,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"import: files that are refused":          refusesFiles,
 	"import: ids that change":                 warnsOfIDs,
 	"import: nothing changes unsaid":          warnsOfValues,
+	"import: no value changes unasked":        refusesToChangeValues,
 	"migrations":                              migrates,
 	"migrations that are refused":             refusesMigrations,
 	"a takeover ends as a copy does":          takesOverAsACopyWould,

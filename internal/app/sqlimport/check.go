@@ -155,15 +155,18 @@ func sum(terms []string) string {
 }
 
 // A doubt is a kind of value that a column takes, although it may not be what the author expects. Its condition has the value as $.
-type doubt struct{ condition, warning string }
+type doubt struct {
+	condition, warning string
+	isLoss             bool // the value cannot be told from what the column stores
+}
 
 var (
 	// The comparison with a number converts the text only if that is well-formed.
 	respelt = doubt{"typeof($) = 'text' and cast($ as numeric) = $ and cast(cast($ as numeric) as text) <> $",
-		"text such as %s becomes a number, which is written in another way"}
-	noNumber       = doubt{"typeof($) = 'blob' or typeof($) = 'text' and cast($ as numeric) <> $", "values such as %s are no numbers"}
-	roundedInteger = doubt{"cast($ as numeric) = $ and cast($ as numeric) <> cast($ as real)", "integers such as %s are rounded"}
-	roundedReal    = doubt{"typeof($) = 'real' and $ <> cast(cast($ as text) as real)", "numbers such as %s lose digits as text"}
+		"text such as %s becomes a number, which is written in another way", true}
+	noNumber       = doubt{"typeof($) = 'blob' or typeof($) = 'text' and cast($ as numeric) <> $", "values such as %s are no numbers", false}
+	roundedInteger = doubt{"cast($ as numeric) = $ and cast($ as numeric) <> cast($ as real)", "integers such as %s are rounded", true}
+	roundedReal    = doubt{"typeof($) = 'real' and $ <> cast(cast($ as text) as real)", "numbers such as %s lose digits as text", true}
 )
 
 // doubtsOf follows SQLite's rules for a column's affinity.
@@ -214,15 +217,18 @@ func (j *job) reviewIDs(c tableCopy, from string, hasCounters bool) (found []str
 // doubtsAtOnce keeps a statement below SQLite's limit of columns.
 const doubtsAtOnce = 500
 
-// reviewValues describes each doubt that applies, with an example.
-func (s scratch) reviewValues(c tableCopy, from string) (found []string, _ error) {
-	type search struct{ expression, name, warning string }
+// reviewValues describes each doubt that applies, with an example. It also returns those of them that are losses.
+func (s scratch) reviewValues(c tableCopy, from string) (found, losses []string, _ error) {
+	type search struct {
+		expression, name string
+		doubt
+	}
 	var all []search
 	for _, p := range c.pairs {
 		value := "(f." + quoted(p.from) + " collate binary)"
 		for _, d := range doubtsOf(c.to, p.to) {
 			example := strings.ReplaceAll("min(substr($, 1, 40)) filter (where "+d.condition+")", "$", value)
-			all = append(all, search{example, c.to.name + "." + p.to.name, d.warning})
+			all = append(all, search{example, c.to.name + "." + p.to.name, d})
 		}
 	}
 	for some := range slices.Chunk(all, doubtsAtOnce) {
@@ -233,13 +239,17 @@ func (s scratch) reviewValues(c tableCopy, from string) (found []string, _ error
 			expressions, into = append(expressions, one.expression), append(into, &examples[i])
 		}
 		if err := s.one("select "+strings.Join(expressions, ", ")+" from "+from, into...); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for i, one := range some {
 			if len(examples[i]) > 0 && string(examples[i]) != "null" {
-				found = append(found, one.name+": "+fmt.Sprintf(one.warning, examples[i]))
+				text := one.name + ": " + fmt.Sprintf(one.warning, examples[i])
+				found = append(found, text)
+				if one.isLoss {
+					losses = append(losses, text)
+				}
 			}
 		}
 	}
-	return found, nil
+	return found, losses, nil
 }

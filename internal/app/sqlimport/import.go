@@ -27,6 +27,8 @@ type Options struct {
 	Dir string
 	// Drop names what is left out of the source: TABLE, or TABLE.COLUMN.
 	Drop []string
+	// AcceptLoss allows columns whose type changes values, as from '007' to 7.
+	AcceptLoss bool
 }
 
 // A Report says what was imported.
@@ -55,6 +57,10 @@ func Run(ctx context.Context, m fsm.Machine, opened fsm.Opened, o Options) (Repo
 	}
 	if err := j.fill(o.Drop); err != nil {
 		return Report{}, err
+	}
+	if len(j.losses) > 0 && !o.AcceptLoss {
+		return Report{}, fmt.Errorf("the machine's column types would change values:\n  %s\n"+
+			"Change the file or the migrations, or add --i-accept-loss", strings.Join(j.losses, "\n  "))
 	}
 	if err := errors.Join(os.Remove(j.source), restorePages(ctx, m, opened, j.file)); err != nil {
 		return Report{}, fmt.Errorf("load the rows into the machine: %w", err)
@@ -89,6 +95,7 @@ func restorePages(ctx context.Context, m fsm.Machine, opened fsm.Opened, path st
 type job struct {
 	scratch
 	report Report
+	losses []string // the warnings of values that have changed
 }
 
 func (j *job) fill(drop []string) error {
@@ -163,12 +170,12 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 	// OR FAIL overrides a table's ON CONFLICT, which would drop rows. It also keeps those before the culprit, and so tells its place.
 	insert := fmt.Sprintf("delete from %s; insert or fail into %[1]s (%s) select %s from %s",
 		to, strings.Join(into, ", "), strings.Join(values, ", "), from)
-	var doubts []string
+	var doubts, losses []string
 	var failure, unreviewed error
 	var reviewing sync.WaitGroup
 	defer reviewing.Wait()
 	if !isLibrarys(c.to.name) {
-		reviewing.Go(func() { doubts, unreviewed = j.aside().reviewValues(c, from) })
+		reviewing.Go(func() { doubts, losses, unreviewed = j.aside().reviewValues(c, from) })
 	}
 	// Sorting takes more disk, and only the source's own order tells the place of a culprit. So any failure is tried again.
 	if order := c.keyOrder(); order == "" || j.exec(insert+" order by "+order) != nil {
@@ -189,6 +196,7 @@ func (j *job) copy(c tableCopy, hasCounters bool) error {
 		j.report.Tables++
 		ids, unread := j.reviewIDs(c, from, hasCounters)
 		j.report.Warnings = slices.Concat(j.report.Warnings, doubts, ids)
+		j.losses = append(j.losses, losses...)
 		return cmp.Or(unreviewed, unread)
 	}
 	return nil
