@@ -96,3 +96,18 @@ func TestKeysForS3FollowTheirFile(t *testing.T) {
 		t.Errorf("after the change: %+v, %v", v, err)
 	}
 }
+
+func TestProfileHeadersMayHaveSpacesAndComments(t *testing.T) {
+	t.Setenv("AWS_PROFILE", "prod")
+	for _, header := range []string{"[ prod ]", "  [prod] # replaces [old]", "[profile prod ] ; see [default]"} {
+		keys := keysIn("", header+"\naws_access_key_id = id\naws_secret_access_key = [a] b\n[default]\naws_secret_access_key = other\n")
+		if keys == nil {
+			t.Errorf("%s: no keys", header)
+			continue
+		}
+		v, err := keys.GetWithContext(nil)
+		if err != nil || v.SecretAccessKey != "[a] b" {
+			t.Errorf("%s: secret %q, %v", header, v.SecretAccessKey, err)
+		}
+	}
+}

@@ -94,6 +94,7 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 // keysIn returns the source of the keys that the text of a credentials file names, or nil.
 // The S3 library reads such files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
 func keysIn(path, text string) *credentials.Credentials {
+	text = headerForm.ReplaceAllString(text, "[$1]")
 	// The parser has no option for backticks, which it takes for quotes. A text has no NULs.
 	file, err := ini.LoadSources(ini.LoadOptions{
 		InsensitiveKeys: true, SkipUnrecognizableLines: true, IgnoreContinuation: true, IgnoreInlineComment: true, PreserveSurroundedQuote: true,
@@ -123,6 +124,9 @@ func errKeysFormat() error {
 }
 
 func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
+
+// headerForm is the line that begins a profile. The parser would keep the spaces around the name, and end it at a comment's ].
+var headerForm = regexp.MustCompile(`(?m)^[ \t]*\[[ \t]*(.*?)[ \t]*\].*`)
 
 // valueForm is a value, in quotes or without, and perhaps a comment. A comment needs a space before or after its # or ;.
 // The parser's own rule would cut a quoted secret at " #".
