@@ -80,13 +80,13 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.renumber(ctx)
 	upgrading := l.timers.upgrade.decide(ctx, l, s)
 	l.closeNote(ctx)
-	l.compareReplicas(ctx, s)
-	l.proposeIfHealthy(ctx, l.nextLevel())
-	l.proposeIfHealthy(ctx, l.nextQuota())
-	l.proposeIfHealthy(ctx, l.nextLimits())
-	l.expireKeys(ctx)
-	l.expiry.consider(ctx, l)
-	if !upgrading {
+	if !upgrading { // these wait for their entries, which are applied only after the outcome
+		l.compareReplicas(ctx, s)
+		l.proposeIfHealthy(ctx, l.nextLevel())
+		l.proposeIfHealthy(ctx, l.nextQuota())
+		l.proposeIfHealthy(ctx, l.nextLimits())
+		l.expireKeys(ctx)
+		l.expiry.consider(ctx, l)
 		l.timers.checks.consider(ctx, l, s)
 	}
 	l.observeRace(ctx)

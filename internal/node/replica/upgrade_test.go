@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/codec"
 )
 
@@ -128,6 +129,30 @@ func TestNewMachineStartsDuringTheCapture(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.expectAdd(1, 3)
+	})
+}
+
+// The leader would wait for such an entry, instead of deciding the upgrade.
+func TestLeaderProposesNoOtherEntryDuringAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newTwoVersions(t, func(r *rig) { r.cfg.Dir, r.cfg.CreatedLevel = "", level.Max })
+		v.expectAdd(1, 1)
+		restoring, endRestore := v.second.block("restore", false)
+		upgraded := make(chan error)
+		go func() { upgraded <- v.upgrade() }()
+		<-restoring
+		synctest.Wait()
+		last := v.g.Status().Last
+		v.g.WantQuota(1<<20, 1)
+		time.Sleep(2 * leadEvery)
+		if now := v.g.Status().Last; now != last {
+			t.Errorf("the log has grown from %d to %d", last, now)
+		}
+		endRestore()
+		if err := <-upgraded; err != nil {
+			t.Fatal(err)
+		}
+		v.until("the quota is set", func() bool { return v.g.a.nextQuota() == nil })
 	})
 }
 
