@@ -92,19 +92,7 @@ func (u *upgrader) prepare(to codec.Successor, since engine.Position, check bool
 		why = budget.Upgrade
 	}
 	s := newCandidate(u.launcher.Begin(u.ctx, why), statefile.ActiveMachine{Name: to.Machine, Since: since, Seed: to.Seed})
-	spec := instance.Spec{Version: to.Machine, Succeeds: u.opened.Name, Bytes: u.stateBytes(to), Since: since}
-	start := func() (*instance.Instance, error) { return s.job.Start(spec) }
-	// It starts during the capture. Not so for a replay, which needs the job, or before a database's pages are known to fit.
-	var starting sync.WaitGroup
-	if !to.Replays && !u.opened.Capabilities.SQL {
-		var early *instance.Instance
-		var failure error
-		starting.Go(func() { early, failure = s.job.Start(spec) })
-		start = func() (*instance.Instance, error) {
-			starting.Wait()
-			return early, failure
-		}
-	}
+	start, starting := u.starterOf(s.job, to, since)
 	state, err := u.stateFor(s.job, to, since, check)
 	if err != nil { // the state machine gives no state
 		leave()
@@ -145,6 +133,19 @@ func (u *upgrader) prepare(to codec.Successor, since engine.Position, check bool
 		s.finish(err)
 	}()
 	return s, nil
+}
+
+// starterOf returns a function that gives a started candidate. The start begins now, so that it overlaps the capture, and
+// "starting" waits for it. It cannot for a replay, which needs the job, or before a database's pages are known to fit.
+func (u *upgrader) starterOf(job *instance.Job, to codec.Successor, since engine.Position) (start func() (*instance.Instance, error), starting *sync.WaitGroup) {
+	spec := instance.Spec{Version: to.Machine, Succeeds: u.opened.Name, Bytes: u.stateBytes(to), Since: since}
+	start, starting = func() (*instance.Instance, error) { return job.Start(spec) }, new(sync.WaitGroup)
+	if to.Replays || u.opened.Capabilities.SQL {
+		return start, starting
+	}
+	once := sync.OnceValues(start)
+	starting.Go(func() { _, _ = once() })
+	return once, starting
 }
 
 // prepareDecided prepares a state machine to which the group has switched, and returns when that is ready or has failed.
