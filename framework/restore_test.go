@@ -65,7 +65,7 @@ func (r *rig) loadNotes(n *rigNode, group string) {
 	_, err := n.Backup(r.ctx(15*time.Second), "source", &backup)
 	r.must(err)
 	r.must(n.DestroyGroup(r.ctx(15*time.Second), "source", "source"))
-	_, err = n.Restore(r.ctx(15*time.Second), group, &backup, service.RestoreOptions{})
+	_, err = n.Restore(r.ctx(15*time.Second), group, &backup, service.RestoreOptions{FromGroup: "source"})
 	r.must(err)
 	r.propose(n, group, "again")
 }
