@@ -143,9 +143,14 @@ func (u *upgrader) starterOf(job *instance.Job, to codec.Successor, since engine
 	if to.Replays || u.opened.Capabilities.SQL {
 		return start, starting
 	}
-	once := sync.OnceValues(start)
-	starting.Go(func() { _, _ = once() })
-	return once, starting
+	// Not sync.OnceValues: simulated time stands still while a goroutine waits for its mutex.
+	var early *instance.Instance
+	var err error
+	starting.Go(func() { early, err = job.Start(spec) })
+	return func() (*instance.Instance, error) {
+		starting.Wait()
+		return early, err
+	}, starting
 }
 
 // prepareDecided prepares a state machine to which the group has switched, and returns when that is ready or has failed.
