@@ -77,7 +77,7 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 		return []cause{unsaved} // without a snapshot, the same commands give equal answers, so the snapshot must be incomplete
 	case c.name == "clock":
 		return []cause{theClock}
-	case c.needs != "" && c.name != randomBytes || c.name == "memory":
+	case c.needs != "" && c.name != randomBytes || c.name == memory:
 		return nil // the report shows the check's promise, which explains enough
 	}
 	ctx, giveUp := context.WithCancel(ctx)

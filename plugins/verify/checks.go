@@ -17,6 +17,8 @@ type check struct {
 	// needs is the name of another check. If the other check fails, this check cannot show
 	// anything.
 	needs string
+	// alone says that the check begins after all earlier ones have ended, and that no other runs beside it.
+	alone bool
 	// most is the largest length of a list. rounds is the number of lists, each from a
 	// different part of the commands. A check that makes its own commands has neither.
 	most, rounds int
@@ -32,6 +34,7 @@ const (
 	deterministic  = "deterministic"
 	randomBytes    = "random-bytes"
 	waitingCalls   = "waiting-calls"
+	memory         = "memory"
 )
 
 // effort sets the number of commands for some of fsmtest's checks; all other checks use
@@ -80,6 +83,7 @@ func all() []check {
 		check{
 			name: "clock", promise: "the result of a command does not depend on when it is executed",
 			needs: deterministic, most: 50_000, rounds: 1, run: checkClock,
+			alone: true, // its commands must be executed within a second
 		},
 		check{
 			name: "crash", promise: "a machine that is killed during a batch recovers from snapshot and log, with the same answers",
@@ -88,24 +92,31 @@ func all() []check {
 		check{
 			name: unusualValues, promise: "multi-byte text, other spellings of a time, null and large numbers do no harm, and survive a snapshot",
 			needs: "snapshot-beside-apply", most: 500, rounds: 1, prepare: withVariants, run: checkUnusualValues,
+			alone: true, // it guards the memory of every new process
 		},
 		check{
 			name: rejections, promise: "a rejected command changes nothing",
 			needs: unusualValues, most: 100, rounds: 1, prepare: withRepeats, run: checkRejections,
+			alone: true, // it sends unusual values without that guard
 		},
 		check{
 			name: droppedErrors, promise: "an error in a result reaches the caller",
 			needs: deterministic, most: usualCommands, rounds: 1, prepare: withRepeats, run: checkDroppedErrors,
+			alone: true, // it hears the processes of earlier checks
 		},
 		check{
-			name: "memory", promise: "memory use grows only with the state, not with the number of commands",
+			name: memory, promise: "memory use grows only with the state, not with the number of commands",
 			most: CommandsMax, rounds: 1, run: checkMemory,
 		},
 		check{
 			name: upgrade, promise: "the machine takes over any state of the old version, loses no field, and keeps its invariant",
 			needs: deterministic, run: checkUpgrade,
+			alone: true, // its scripts use all processors
 		},
-		check{name: upgradeAnswers, promise: "after an upgrade, the machine answers as the old version would", needs: upgrade, run: checkUpgradeAnswers})
+		check{
+			name: upgradeAnswers, promise: "after an upgrade, the machine answers as the old version would",
+			needs: upgrade, run: checkUpgradeAnswers, alone: true,
+		})
 }
 
 // contract returns a check of fsmtest by its name.
@@ -128,7 +139,7 @@ func garbled(random *rand.Rand, list [][]byte) [][]byte {
 	return all
 }
 
-// Checks returns the names of all checks, in the order in which they run.
+// Checks returns the names of all checks, in the order of the report.
 func Checks() []string {
 	var names []string
 	for _, c := range all() {

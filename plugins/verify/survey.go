@@ -30,33 +30,42 @@ const (
 	threwText = "the command has failed and had no effect"
 )
 
-// survey runs the machine for the first time. It finds out the machine's name,
-// generates commands, and measures how many of them the machine accepts and how fast.
-func (v *verifier) survey(ctx context.Context) error {
+// startFirst runs the machine for the first time, and finds out its name.
+func (v *verifier) startFirst(ctx context.Context) (openedMachine, error) {
 	m, err := v.processes.startOpened(ctx, plain)
 	if e, ok := errors.AsType[*plugins.Error](err); ok {
-		return fmt.Errorf("%w; %w", e.Err, fsmtest.ErrNoVerdict) // the cause first, and not the path of a temporary file
+		return m, fmt.Errorf("%w; %w", e.Err, fsmtest.ErrNoVerdict) // the cause first, and not the path of a temporary file
 	} else if err != nil {
-		return err
+		return m, err
 	}
-	defer m.Close()
-	opened := m.opened
-	v.report = Report{
-		Name: opened.Name, Version: opened.Version, SHA256: v.processes.sha256, Seed: v.o.Seed,
-	}
-	if v.opened = opened; v.script != nil {
+	v.opened = m.opened
+	v.report = Report{Name: m.opened.Name, Version: m.opened.Version, SHA256: v.processes.sha256, Seed: v.o.Seed}
+	return m, nil
+}
+
+// prepare generates the commands, and finds out what can differ between the processes. The first machine must still run.
+func (v *verifier) prepare(ctx context.Context) error {
+	if v.script != nil {
 		v.report.Source = "a script"
 		return nil
 	}
-	if err := v.draw(ctx, opened); err != nil {
+	if err := v.draw(ctx, v.opened); err != nil {
 		return err
 	}
-	if opened.Capabilities.SQL {
+	if v.opened.Capabilities.SQL {
 		v.processes.aspects = slices.Insert(v.processes.aspects, 0, reversedRows())
 	}
 	v.processes.settle(ctx, v.commands[:min(len(v.commands), usualCommands)])
 	v.report.Differed, v.report.Alike = v.processes.differed(), v.processes.alike
 	v.report.Doubts = v.doubts()
+	return nil
+}
+
+// survey measures how many of the commands the first machine accepts, and how fast.
+func (v *verifier) survey(ctx context.Context, m openedMachine) (err error) {
+	if v.script != nil {
+		return nil
+	}
 	v.measure(ctx, m)
 	v.unequal, err = writesUnequal(ctx, m)
 	if err != nil && !errors.Is(err, fsm.ErrLost) && !errors.Is(err, fsm.ErrUnsavable) { // the checks find the command that causes these

@@ -10,7 +10,7 @@
 // the fault.
 //
 // Read verify.go first, then checks.go (the checks and the commands for each),
-// process.go (the processes) and surroundings.go (what differs between the processes).
+// schedule.go (which of them run at once), process.go (the processes) and surroundings.go (what differs between the processes).
 // causes.go and source.go look for the reason of a fault. revived.go is the machine
 // that is killed. shrink.go and corpus.go handle the lists of commands. scripts.go has the
 // checks of invariants and upgrades. language.go has the advice for each language, and commands.go
@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -68,8 +69,8 @@ type Options struct {
 	// for each check.
 	Shrink time.Duration
 
-	// Progress, if set, is called before each check with the report so far and the name of the
-	// check. At the end it is called with the name "". Progress may modify the report.
+	// Progress, if set, is called with the report so far and the name of the check whose outcome comes
+	// next. At the end it is called with the name "". Progress may modify the report.
 	Progress func(r *Report, next string)
 	// Logger receives the plugin's output; nil discards it.
 	Logger *slog.Logger
@@ -235,26 +236,34 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		}
 		defer v.old.close()
 	}
-	if err := v.survey(ctx); err != nil {
+	if err := v.runChecks(ctx, checks); err != nil {
 		return nil, err
-	}
-	// causes maps each failed check to itself, and each blocked check to the failed check that
-	// blocks it.
-	causes := map[string]string{}
-	for _, c := range checks {
-		v.progress(c.name)
-		outcome, err := v.try(ctx, c, causes)
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if err != nil {
-			return nil, fmt.Errorf("check %s: %w", c.name, err)
-		}
-		v.report.Checks = append(v.report.Checks, outcome)
 	}
 	v.report.Verdict, v.report.Unsent = v.verdict(), v.unsent
 	v.progress("")
 	return &v.report, nil
+}
+
+// runChecks fills the report, but for the verdict.
+func (v *verifier) runChecks(ctx context.Context, checks []check) error {
+	first, err := v.startFirst(ctx)
+	if err != nil {
+		return err
+	}
+	if err := v.prepare(ctx); err != nil {
+		_ = first.Close()
+		return err
+	}
+	measured := make(chan struct{})
+	s := v.startChecks(ctx, checks, runtime.GOMAXPROCS(0), measured)
+	defer s.stop()
+	err = v.survey(ctx, first)
+	_ = first.Close() // the checks report a crash
+	if err != nil {
+		return err
+	}
+	close(measured)
+	return s.report(ctx)
 }
 
 func (v *verifier) progress(next string) {
@@ -296,14 +305,15 @@ type verifier struct {
 	report  Report
 }
 
-// try runs a check on each of its lists of commands. It stops at the first failure.
-func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (Outcome, error) {
+// A fault is the error of a check on a list of commands.
+type fault struct {
+	list [][]byte
+	err  error
+}
+
+// try runs a check on each of its lists of commands. It stops at the first fault.
+func (v *verifier) try(ctx context.Context, c check) (Outcome, *fault, error) {
 	out := Outcome{Name: c.name, Promise: c.promise, Result: Absent}
-	if cause := causes[c.needs]; cause != "" {
-		causes[c.name] = cause
-		out.Result, out.Detail = Blocked, "cannot show anything because check "+cause+" failed"
-		return out, nil
-	}
 	fed := 0
 	for _, list := range v.lists(c) {
 		detail, err := c.run(ctx, v, list)
@@ -314,18 +324,17 @@ func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (
 			}
 			continue // this list may be a corpus that is too short for the check
 		case errors.Is(err, fsmtest.ErrNoVerdict):
-			return out, err
+			return out, nil, err
 		case err != nil:
-			out.Result, causes[c.name] = Failed, c.name
-			v.explain(ctx, c, list, err, &out)
-			return out, nil
+			out.Result = Failed
+			return out, &fault{list, err}, nil
 		}
 		if out.Result, out.Detail = OK, detail; detail == "" {
 			fed += len(list)
 			out.Detail = fmt.Sprintf("%d commands", fed)
 		}
 	}
-	return out, nil
+	return out, nil, nil
 }
 
 // explain shortens the list of commands on which a check failed, and describes the failure
