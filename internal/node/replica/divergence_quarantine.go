@@ -104,7 +104,8 @@ func (s *shared) saveQuarantine(quarantined bool, at engine.Position) error {
 func (s *shared) loadQuarantine() engine.Position {
 	at, err := s.readQuarantine(quarantineFile)
 	if err != nil {
-		s.log.Warn("cannot read whether this replica was quarantined: it may briefly answer stale reads", "err", err)
+		s.log.Warn("cannot read whether this replica was quarantined: it serves no clients until it has replayed its whole log", "err", err)
+		return s.source.status().Last
 	}
 	return at
 }

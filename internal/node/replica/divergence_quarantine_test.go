@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/node/replica/internal/codec"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/digests"
 	"github.com/diarchy/diarchy/internal/node/replica/internal/life"
+	"github.com/diarchy/diarchy/storage"
 )
 
 func newQuarantined(t *testing.T, which int, set func(*rig)) trio {
@@ -31,22 +32,32 @@ func newQuarantined(t *testing.T, which int, set func(*rig)) trio {
 // After a restart the replica must not answer before it has replayed the log up to the
 // entry that quarantines it. Until then it does not know that its machine is faulty.
 func TestQuarantineSurvivesARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := newQuarantined(t, 2, nil)
-		r := all[2]
-		r.close()
-		r.engine.CommitUnknown = true // the engine does not know yet which entries are committed
-		r.open()
-		time.Sleep(time.Minute)
-		if a, err := r.g.Query(context.Background(), service.ReadQuery{Consistency: service.Stale}); err == nil {
-			t.Errorf("it answers a read at number %d", a.Token.Number)
-		}
-		r.engine.AnnounceAll()
-		synctest.Wait()
-		if s := r.g.Status().Machine; s.State != life.ShownQuarantined {
-			t.Errorf("%+v", s)
-		}
-	})
+	for name, isDamaged := range map[string]bool{"whole file": false, "damaged file": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				all := newQuarantined(t, 2, nil)
+				r := all[2]
+				dir := r.g.a.dataDir
+				r.close()
+				if isDamaged {
+					if err := storage.WriteJSON(dir.FS, dir.Path(quarantineFile), "no record"); err != nil {
+						t.Fatal(err)
+					}
+				}
+				r.engine.CommitUnknown = true // the engine does not know yet which entries are committed
+				r.open()
+				time.Sleep(time.Minute)
+				if a, err := r.g.Query(context.Background(), service.ReadQuery{Consistency: service.Stale}); err == nil {
+					t.Errorf("it answers a read at number %d", a.Token.Number)
+				}
+				r.engine.AnnounceAll()
+				synctest.Wait()
+				if s := r.g.Status().Machine; s.State != life.ShownQuarantined {
+					t.Errorf("%+v", s)
+				}
+			})
+		})
+	}
 }
 
 func TestQuarantinedReplicaTakesNoSnapshots(t *testing.T) {
