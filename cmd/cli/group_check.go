@@ -15,6 +15,7 @@ import (
 
 const groupCheckLong = `Have the replicas compare their whole states and check their files now, and wait for the verdict.
 A group does this automatically, as often as the size of its state allows. Commands go on meanwhile.
+So a state in memory is not compared if the leader takes 0.2 s or more to capture it.
 
 The verdict has its usual effects: a replica that the majority outvotes is quarantined and rebuilt.
 The exit code is 1 unless every replica was checked and has passed. Without --timeout, the command

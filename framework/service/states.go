@@ -10,7 +10,7 @@ import (
 // A check of the states begins at an entry of the log. There each replica hashes its machine's whole state, and then has
 // the machine check its file. The leader writes the results to the log, and every replica derives the same verdict.
 
-// StateStatus is one replica's own part in the checks. All but the first three fields begins anew with each machine.
+// StateStatus is one replica's own part in the checks. All but the first four fields begins anew with each machine.
 type StateStatus struct {
 	// CopiedAt is the position at which the replica has last got its whole state from another, or 0.
 	CopiedAt engine.Position `json:"copied_at,omitempty"`
@@ -18,6 +18,8 @@ type StateStatus struct {
 	FormerBuildTo engine.Position `json:"former_build_to,omitempty"`
 	// UnconfirmedFrom is the first position that it has executed after loading a state, or 0 if all hashes have been equal since.
 	UnconfirmedFrom engine.Position `json:"unconfirmed_from,omitempty"`
+	// Capture is how long the replica's last capture has taken, or 0 if that is not known.
+	Capture time.Duration `json:"capture,omitempty"`
 	// Checkable is true if the replica would take part in a check now.
 	Checkable bool `json:"checkable,omitempty"`
 	// NotCompared says why its state would not be compared with the others' now. It is empty while no state machine runs.
@@ -40,7 +42,8 @@ type StateResult struct {
 	Finding string `json:"finding,omitempty"`
 	// Err says why a part of the check was not completed.
 	Err string `json:"error,omitempty"`
-	// Busy is true if the replica took no part only because it was writing another state, such as a snapshot.
+	// Busy is true if the replica took no part only because it was writing another state, such as a snapshot, or
+	// because it leads and does not know yet how long a capture takes.
 	Busy bool          `json:"busy,omitempty"`
 	Took time.Duration `json:"took"`
 }

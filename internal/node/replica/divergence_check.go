@@ -117,6 +117,7 @@ func (c *stateChecker) status() service.StateStatus {
 func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
 	status := s.checker.status()
 	status.Checkable, status.NotCompared = s.whyNotCheckable(es) == nil, s.whyNotCompared(es)
+	status.Capture = s.captures.measured()
 	o := s.buildOrigin.get()
 	status.FormerBuildTo, status.UnconfirmedFrom = o.FormerTo, o.Unconfirmed
 	return status
@@ -161,7 +162,7 @@ var (
 		"the machine does not promise equal snapshots for equal states, and has no file to check")
 	errCheckAlone  = engine.ErrUnsupported.Because("the group has no second replica to compare, and its machine has no file to check")
 	errCheckPauses = engine.ErrUnsupported.Because(
-		"commands would wait for the check: the machine takes %s or more to capture its state", health.LongCapture)
+		"commands would wait for the check: the last capture of the state has taken %s or more; see 'diarchy explain developing/large-state'", health.LongCapture)
 	errCheckUnsaved = engine.ErrConflict.Because("the machine cannot write its state")
 	errCheckNoRoom  = engine.ErrNoRoom.Because("a check takes memory or disk, and the node is short of that")
 )
@@ -188,8 +189,8 @@ func (s *shared) whyNotHashed(can *fsm.Capabilities, es *engine.Status) error {
 		return errCheckAlone
 	case can.SQL: // it captures by beginning to read
 		return nil
-	case s.captures.areLong(): // all replicas capture at once, so no follower could spare the leader
-		return errCheckPauses
+	case es.Role == engine.RoleLeader && s.captures.areLong() && !s.captures.mayBeLong():
+		return errCheckPauses // each replica hashes its own state, so no follower could spare the leader
 	case s.snapshotsFail():
 		return errCheckUnsaved
 	}
@@ -226,7 +227,7 @@ func (dv *divergenceDetector) openCheck(h *codec.Header, d *codec.Decoder, at en
 	}
 	run := &checkRun{replica: dv.shared, job: job, can: dv.opened.Capabilities, checkFile: dv.opened.CheckFile, began: time.Now()}
 	if dv.whyNotHashed(&run.can, &es) == nil {
-		if err := dv.captureFor(run); err != nil {
+		if err := dv.captureFor(run, es.Role); err != nil {
 			job.cancel()
 			dv.checker.end(job, service.StateResult{})
 			return err
@@ -238,9 +239,14 @@ func (dv *divergenceDetector) openCheck(h *codec.Header, d *codec.Decoder, at en
 
 // captureFor gives a check the state to hash, or a reason why there is none. An error means that the state machine is lost.
 // A database's capture is only a reader, so it does not keep snapshots and backups from the slot for minutes.
-func (dv *divergenceDetector) captureFor(run *checkRun) error {
+func (dv *divergenceDetector) captureFor(run *checkRun, role engine.Role) error {
 	release := func() {}
 	if !run.can.SQL {
+		if role == engine.RoleLeader && dv.captures.mayBeLong() {
+			run.note(errors.New("commands might wait for the leader's capture, and no follower has measured one yet"))
+			run.found.Busy = true
+			return nil
+		}
 		hold := dv.captures.tryReserve(forHash)
 		if hold == nil {
 			run.note(errors.New("another state was being written"))

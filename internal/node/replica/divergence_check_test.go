@@ -579,3 +579,51 @@ func TestMachineInMemoryIsComparedWhileItsCapturesAreShort_extended(t *testing.T
 		}
 	})
 }
+
+// A machine that only copies its state at a capture takes much longer to load it.
+func TestLeaderThatHasOnlyLoadedItsStateAsksTheFollowersForTheirCaptures(t *testing.T) {
+	for name, capture := range map[string]time.Duration{"short": 0, "long": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCheckedTrio(t, func(_ *rig, d *fakeDisk) { d.inMemory = true })
+				elapse(time.Minute)
+				for i, r := range c.trio {
+					r.g.a.captures.last.Store(nil) // as after a restart
+					r.g.a.captures.guess(5 * time.Second)
+					if i > 0 {
+						_, unblock := r.shared.block("snapshot", false)
+						time.AfterFunc(capture, unblock)
+					}
+				}
+				leader, before := c.trio[0], c.disks[0].captures.Load()
+				if capture == 0 {
+					if got := leader.outcomes(); got != "agrees agrees agrees" {
+						t.Error(got)
+					}
+					return
+				}
+				_, err := leader.g.CheckStates(t.Context())
+				followers := c.disks[1].captures.Load()
+				c.execute(t, 1)
+				elapse(time.Hour)
+				if !errors.Is(err, engine.ErrUnsupported) || c.disks[0].captures.Load() != before || c.disks[1].captures.Load() != followers {
+					t.Errorf("%v, after %d captures on the leader, and %d more on a follower",
+						err, c.disks[0].captures.Load()-before, c.disks[1].captures.Load()-followers)
+				}
+			})
+		})
+	}
+}
+
+func TestOneLongCaptureDoesNotKeepAFollowerFromChecks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, func(_ *rig, d *fakeDisk) { d.inMemory = true })
+		_, unblock := c.trio[2].shared.block("snapshot", false)
+		time.AfterFunc(time.Second, unblock)
+		for range 2 {
+			if got := c.trio[0].outcomes(); got != "agrees agrees agrees" {
+				t.Error(got)
+			}
+		}
+	})
+}

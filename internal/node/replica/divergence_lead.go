@@ -134,6 +134,9 @@ func (c *stateChecks) consider(ctx context.Context, l *leader, s *engine.Status)
 		return
 	}
 	p := l.group.panel(s)
+	if l.captures.confirm(p.LongestCapture()) {
+		p = l.group.panel(s) // the leader may no longer take part
+	}
 	if open := p.Report.States.Open.At; open != 0 {
 		if c.open != open {
 			c.open, c.openedAt, c.dueAt = open, time.Now(), time.Time{}

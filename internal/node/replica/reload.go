@@ -260,8 +260,8 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 	defer a.handle.SetRestoring(nil)
 	began := time.Now()
 	err := instance.Restore(a.ctx, a.machine, &info, io.TeeReader(unlessAside{p, a.shared}, &a.reloadGuard), host)
-	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {
-		a.captures.expect(took)
+	if took := time.Since(began); err == nil && isLong(took) {
+		a.captures.guess(took)
 	}
 	return err
 }

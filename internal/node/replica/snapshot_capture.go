@@ -181,6 +181,8 @@ type captureTimes struct {
 type lastCapture struct {
 	at   engine.Position // 0 if the duration is only expected
 	took time.Duration
+	// isGuess says that nothing confirms the duration. That of a load can be many times too long.
+	isGuess bool
 }
 
 func (c *captureTimes) took() time.Duration {
@@ -194,8 +196,35 @@ func (c *captureTimes) areLong() bool  { return isLong(c.took()) }
 func (c *captureTimes) areShort() bool { return c.last.Load() != nil && !c.areLong() }
 func (c *captureTimes) holdsUp() bool  { return c.held.Load() }
 
-// expect takes the duration of a follower's capture, or of a load, for that of the next capture.
-func (c *captureTimes) expect(d time.Duration) { c.last.Store(&lastCapture{took: d}) }
+// mayBeLong reports whether captures are taken to be long only because of a guess.
+func (c *captureTimes) mayBeLong() bool {
+	l := c.last.Load()
+	return l != nil && l.isGuess && isLong(l.took)
+}
+
+// measured returns the duration of this replica's last capture, or 0 if another is expected.
+func (c *captureTimes) measured() time.Duration {
+	if l := c.last.Load(); l != nil && l.at != 0 {
+		return max(l.took, 1)
+	}
+	return 0
+}
+
+// guess takes the duration of a load for that of the next capture, if nothing else is known.
+func (c *captureTimes) guess(load time.Duration) {
+	c.last.CompareAndSwap(nil, &lastCapture{took: load, isGuess: true})
+}
+
+// expect takes the duration that a lender has named for that of the next capture. The lender may have guessed too.
+func (c *captureTimes) expect(d time.Duration) {
+	c.last.Store(&lastCapture{took: d, isGuess: c.mayBeLong()})
+}
+
+// confirm replaces a guess by the duration that another replica has measured, unless that is 0. It reports whether it has.
+func (c *captureTimes) confirm(measured time.Duration) bool {
+	l := c.last.Load()
+	return measured != 0 && l != nil && l.isGuess && c.last.CompareAndSwap(l, &lastCapture{took: measured})
+}
 
 func (c *captureTimes) setHeld(held bool) {
 	c.mu.Lock()
@@ -246,7 +275,7 @@ func (sn *snapshotter) timeCapture() (end func(succeeded bool)) {
 		c.inCall.Store(false)
 		endPause()
 		if succeeded {
-			c.last.Store(&lastCapture{sn.at, time.Since(began)})
+			c.last.Store(&lastCapture{at: sn.at, took: time.Since(began)})
 		}
 		sn.heldUntil = sn.queue.Committed()
 		sn.endHoldUp()

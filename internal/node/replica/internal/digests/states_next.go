@@ -233,6 +233,14 @@ func (p *Panel) WritingFor(d time.Duration) *service.ReplicaStatus {
 	return nil
 }
 
+// LongestCapture returns the longest of the last captures that the members have measured, or 0 if there is none.
+func (p *Panel) LongestCapture() (took time.Duration) {
+	for i := range p.Members {
+		took = max(took, p.Members[i].States.Capture)
+	}
+	return took
+}
+
 // Outcome says what the last check has found of a member.
 func (p *Panel) Outcome(r *service.ReplicaStatus) (_ service.StateOutcome, detail string) {
 	v := &p.Report.States
@@ -252,7 +260,7 @@ func (p *Panel) Outcome(r *service.ReplicaStatus) (_ service.StateOutcome, detai
 	case r.Machine.State != "running":
 		return service.StateNotChecked, "its machine is " + r.Machine.State
 	case !r.States.Checkable:
-		return service.StateNotChecked, "its node is short of disk or memory, or its machine cannot be compared"
+		return service.StateNotChecked, cmp.Or(r.States.NotCompared, "its node is short of disk or memory, or its machine cannot be compared")
 	}
 	return service.StateNotChecked, r.States.Result.Err
 }
