@@ -364,7 +364,11 @@ func places(separator string, c verify.Cause) string {
 }
 
 func (p *verifyPrinter) reproduceCommand(c *verify.Outcome) string {
-	words := []string{"diarchy plugin verify", shellQuoted(p.path), "--corpus", shellQuoted(c.Saved), "--check", c.Name, "--seed", fmt.Sprint(p.flags.seed), "--n 1"}
+	count := "--n 1"
+	if c.DependsOnChance() { // a small map in Go mostly keeps its order
+		count = "--n 1000"
+	}
+	words := []string{"diarchy plugin verify", shellQuoted(p.path), "--corpus", shellQuoted(c.Saved), "--check", c.Name, "--seed", fmt.Sprint(p.flags.seed), count}
 	if c.Script != "" {
 		words = append(words[:2], "--script", shellQuoted(c.Saved))
 	}
@@ -411,8 +415,11 @@ func (p *verifyPrinter) save(r *verify.Report, c *verify.Outcome) {
 func (p *verifyPrinter) conclude(r *verify.Report) {
 	out := p.cmd.OutOrStdout()
 	count := map[verify.Result]int{}
+	var blocked []string
 	for _, c := range r.Checks {
-		count[c.Result]++
+		if count[c.Result]++; c.Result == verify.Blocked {
+			blocked = append(blocked, c.Name)
+		}
 	}
 	warned := ""
 	for _, c := range r.Doubts {
@@ -439,8 +446,11 @@ func (p *verifyPrinter) conclude(r *verify.Report) {
 		fmt.Fprintf(out, "\nPassed%s; the other checks were not run.\n", warned)
 	case verify.Unfit:
 		fmt.Fprintf(out, "\nNOT fit to be replicated: %d of %d checks failed", count[verify.Failed], len(r.Checks))
-		if n := count[verify.Blocked]; n > 0 {
+		const namedMax = 5
+		if n := len(blocked); n > namedMax {
 			fmt.Fprintf(out, ", and %d could not run because of that", n)
+		} else if n > 0 {
+			fmt.Fprintf(out, ", and %d could not run because of that: %s", n, strings.Join(blocked, ", "))
 		}
 		fmt.Fprintln(out, ".")
 	case verify.Unproven:

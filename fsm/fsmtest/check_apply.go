@@ -30,11 +30,14 @@ func checkDeterministic(r *rig) error {
 		return err
 	}
 	batches := r.split(r.load(), usualBatch)
+	looks := 4
+	if len(batches) < 100 { // the state is small, and so is the chance that one look finds a map in another order
+		looks = 32
+	}
 	for i, b := range batches {
 		if err := sameApply(b, two[0], two[1]); err != nil {
 			return err
 		}
-		const looks = 4
 		if i%(len(batches)/looks+1) != 0 && i != len(batches)-1 {
 			continue
 		}

@@ -38,10 +38,13 @@ func (s *subject) call(name string, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(s.rig.ctx, s.rig.o.Timeout)
 	defer cancel()
 	err := script.Guarded(name, func() error { return f(ctx) })
-	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil && s.rig.ctx.Err() == nil:
+		return fmt.Errorf("%s has not returned within %s: %w", name, s.rig.o.Timeout, err)
 	}
-	return nil
+	return fmt.Errorf("%s: %w", name, err)
 }
 
 func (s *subject) close() error {

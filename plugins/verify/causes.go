@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 )
 
@@ -71,7 +72,7 @@ const experimentTimeout = 20 * time.Second
 // The check fails on both lists of commands: "whole", and "list", which is its shortened
 // form. The whole list shows randomness better: with the shortened list, a map may have only
 // two entries, and these are mostly iterated in the same order.
-func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) []cause {
+func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte, failure error) []cause {
 	switch {
 	case c.name == "snapshot-beside-apply", c.name == "restore-replaces", c.name == "crash", c.name == waitingCalls:
 		return []cause{unsaved} // without a snapshot, the same commands give equal answers, so the snapshot must be incomplete
@@ -94,6 +95,9 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 	chances := []cause{chance, files, network}
 	if !v.varies(theClock) { // the clocks run during the experiment, so they can be the cause too
 		chances = []cause{chance, theClock, files, network}
+	}
+	if errors.Is(failure, fsm.ErrLost) { // a crash in equal surroundings needs no chance, and its error names its cause
+		chances = nil
 	}
 	byChance := fails(nothing, whole)
 	if byChance {
@@ -131,6 +135,11 @@ type Cause struct {
 	Remedy string `json:"remedy"`
 	// Suspects lists places in the source that may have this cause.
 	Suspects []Suspect `json:"suspects,omitempty"`
+}
+
+// DependsOnChance reports whether the same commands may pass the check in another run.
+func (o *Outcome) DependsOnChance() bool {
+	return slices.ContainsFunc(o.Causes, func(c Cause) bool { return c.Name == string(chance) })
 }
 
 // withSuspects adds the suspicious places in the source to the causes. If the source has such

@@ -26,7 +26,7 @@ func TestASlowSearchFindsTheCauseAndAHangingOneEnds(t *testing.T) {
 				}
 				return "", nil
 			}}
-			if got := v.causesOf(t.Context(), needsLocale, nil, nil); !slices.Equal(got, want) {
+			if got := v.causesOf(t.Context(), needsLocale, nil, nil, nil); !slices.Equal(got, want) {
 				t.Errorf("with experiments of %s: %v, expected %v", takes, got, want)
 			}
 		})

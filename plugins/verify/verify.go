@@ -354,7 +354,7 @@ func (v *verifier) explain(ctx context.Context, c check, list [][]byte, err erro
 			out.Shrunk = append(out.Shrunk, command)
 		}
 	}
-	out.Detail, out.Causes = err.Error(), v.withSuspects(v.causesOf(ctx, c, list, whole))
+	out.Detail, out.Causes = err.Error(), v.withSuspects(v.causesOf(ctx, c, list, whole, err))
 	if d := new(fsmtest.Divergence); errors.As(err, &d) {
 		out.Divergence = &Divergence{
 			Number: d.Entry.Index, Command: d.Entry.Data,

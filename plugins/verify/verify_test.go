@@ -141,6 +141,9 @@ func findFault(t *testing.T, name string, shrink time.Duration) error {
 	if want.check == "deterministic" && (c.Divergence == nil || reflect.DeepEqual(c.Divergence.One, c.Divergence.Other)) {
 		t.Errorf("no two different answers: %+v", c.Divergence)
 	}
+	if name == "panics" && len(c.Causes) > 0 {
+		t.Errorf("a panic has the causes %+v", c.Causes)
+	}
 	if want.cause != "" && !slices.ContainsFunc(c.Causes, func(c verify.Cause) bool { return c.Name == want.cause }) {
 		return fmt.Errorf("the causes are %+v, expected %s", c.Causes, want.cause)
 	}
