@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -124,12 +125,15 @@ func stepsRunAgain(ctx context.Context, t *target, group, path string) string {
 	}
 	asking, cancel := context.WithTimeout(ctx, min(t.timeout, 5*time.Second))
 	defer cancel()
+	s, _ := t.Group(group).Status(asking)
+	if !slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool { return r.GetNumber() > 0 }) {
+		return "" // no deploy has changed any data, and a group that awaits its restore would let the query wait
+	}
 	found, err := t.Group(group).SelectFromLeader(asking, "select count(*) from diarchy_migrations", 1)
 	if err != nil || len(found.Rows) != 1 {
 		return ""
 	}
 	runs, _ := strconv.Atoi(strings.Trim(string(found.Rows[0]), "[]"))
-	s, _ := t.Group(group).Status(asking)
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
