@@ -35,14 +35,9 @@ type subject struct {
 
 // call calls one method with a timeout and turns a panic into an error.
 func (s *subject) call(name string, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(s.rig.ctx, s.rig.o.Timeout)
-	defer cancel()
-	err := script.Guarded(name, func() error { return f(ctx) })
-	switch {
-	case err == nil:
-		return nil
-	case ctx.Err() != nil && s.rig.ctx.Err() == nil:
-		return fmt.Errorf("%s has not returned within %s: %w", name, s.rig.o.Timeout, err)
+	err := script.Call(s.rig.ctx, name, s.rig.o.Timeout, f)
+	if err == nil || errors.Is(err, script.ErrHung) {
+		return err
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/machine/script"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -191,9 +192,7 @@ func feedDated(ctx context.Context, m openedMachine, date func(i int) time.Time,
 func resultsFor(b fsm.Batch) []fsm.Result { return make([]fsm.Result, max(len(b.Entries), 1)) }
 
 func applyInTime(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result) error {
-	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
-	defer cancel()
-	return m.Apply(ctx, b, results)
+	return script.Call(ctx, "Apply", applyTimeout, func(ctx context.Context) error { return m.Apply(ctx, b, results) })
 }
 
 // writesUnequal reports whether one state gives different snapshots, for example

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -44,7 +43,7 @@ func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) 
 			return results, nil
 		}
 	}
-	if err := p.call(ctx, "Apply", func(ctx context.Context) error { return p.Machine.Apply(ctx, b, results) }); err != nil {
+	if err := Call(ctx, "Apply", p.Timeout, func(ctx context.Context) error { return p.Machine.Apply(ctx, b, results) }); err != nil {
 		return nil, fmt.Errorf("the machine is lost: %w", err)
 	}
 	if len(b.Entries) == 0 {
@@ -78,7 +77,7 @@ func (p Player) Check(ctx context.Context, last fsm.Step) error {
 	if p.Opened.Invariant == nil {
 		return nil
 	}
-	return p.call(ctx, "the invariant", func(ctx context.Context) error {
+	return Call(ctx, "the invariant", p.Timeout, func(ctx context.Context) error {
 		switch err := p.Opened.Invariant(ctx, last); {
 		case err == nil:
 			return nil
@@ -93,7 +92,7 @@ func (p Player) Check(ctx context.Context, last fsm.Step) error {
 // Save returns the machine's snapshot, which must fit into memory, as the state at a number and a time.
 func (p Player) Save(ctx context.Context, number uint64, time int64) (Step, error) {
 	var b bytes.Buffer
-	err := p.call(ctx, "Snapshot", func(ctx context.Context) error {
+	err := Call(ctx, "Snapshot", p.Timeout, func(ctx context.Context) error {
 		s, err := p.Machine.Snapshot(ctx)
 		if err != nil {
 			return err
@@ -111,30 +110,8 @@ func (p Player) Load(ctx context.Context, state Step) error {
 		return fmt.Errorf("the machine is called %q, so it gets no snapshot of %q", p.Opened.Name, state.Name)
 	}
 	info := fsm.SnapshotInfo{Index: state.Index, Time: state.Time, Name: state.Name, Version: state.Version, Size: -1, Host: []byte(Host)}
-	if err := p.call(ctx, "Restore", func(ctx context.Context) error { return p.Machine.Restore(ctx, info, bytes.NewReader(state.Data)) }); err != nil {
+	if err := Call(ctx, "Restore", p.Timeout, func(ctx context.Context) error { return p.Machine.Restore(ctx, info, bytes.NewReader(state.Data)) }); err != nil {
 		return fmt.Errorf("the restore fails: %w", err)
 	}
 	return nil
-}
-
-func (p Player) call(ctx context.Context, name string, f func(context.Context) error) error {
-	if p.Timeout != 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, p.Timeout)
-		defer cancel()
-	}
-	return Guarded(name, func() error { return f(ctx) })
-}
-
-// ErrPanicked marks the errors that [Guarded] makes.
-var ErrPanicked = errors.New("panicked")
-
-// Guarded calls f and turns a panic into an error.
-func Guarded(what string, f func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%s %w: %v\n%s", what, ErrPanicked, p, debug.Stack())
-		}
-	}()
-	return f()
 }

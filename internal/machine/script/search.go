@@ -247,7 +247,7 @@ var errExamples = errors.New("the machine cannot make a command")
 
 func (x *run) draw(ctx context.Context, from fsm.Examples, seed uint64) ([]byte, error) {
 	var one [][]byte
-	err := x.player.call(ctx, "it", func(ctx context.Context) (err error) {
+	err := Call(ctx, "it", x.player.Timeout, func(ctx context.Context) (err error) {
 		if one, err = from(ctx, seed, 1); err == nil && len(one) != 1 {
 			err = fmt.Errorf("1 requested, %d returned", len(one))
 		}
