@@ -37,13 +37,13 @@ func (a Archive) isOldSite(ctx context.Context, c Site, system *service.GroupSta
 		return false, err
 	}
 	h, err := c.ClusterHealth(ctx)
-	return err == nil && standbyIsSilent(&h), err
+	return err == nil && StandbyIsSilent(&h), err
 }
 
 func isAway(r service.ReplicaStatus) bool { return !r.Reachable }
 
-// standbyIsSilent asks for most of its nodes, because a few may be on this side of the cut.
-func standbyIsSilent(h *service.ClusterHealth) bool {
+// StandbyIsSilent reports whether most nodes of the standby are unreachable. A few may be on this side of the cut.
+func StandbyIsSilent(h *service.ClusterHealth) bool {
 	all, silent := 0, 0
 	for _, n := range h.Nodes {
 		if h.Standby != nil && slices.Contains(h.Standby.Zones, n.Zone) {

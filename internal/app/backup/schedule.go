@@ -29,7 +29,9 @@ import (
 // lost cluster's last backup. For the exception, see savesEmptied.
 type Schedule struct {
 	Cluster Cluster
-	Leads   func() bool
+	// Health is that of the Cluster.
+	Health func(context.Context) (service.ClusterHealth, error)
+	Leads  func() bool
 	// Open returns the store. If it fails, it is called again for the next attempt.
 	Open    func() (Store, error)
 	Times   cron.Schedule
@@ -160,6 +162,9 @@ func (s *Schedule) step(ctx context.Context, due time.Time, hasFailed bool) (tim
 			return time.Time{}, err
 		}
 		s.store = store
+	}
+	if err := s.checkSite(ctx); err != nil {
+		return time.Time{}, err
 	}
 	if due.IsZero() {
 		found, err := watched(ctx, s, "list the groups", s.takeOver)

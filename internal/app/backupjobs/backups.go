@@ -98,7 +98,7 @@ func (b *Jobs) Set(c config.Backup) error {
 	}
 	node := b.node
 	s.Cluster, s.Streaks, s.Logger, s.Metrics = node, node, b.log, &b.metrics
-	s.Leads = func() bool { return takesBackups(node) }
+	s.Health, s.Leads = node.ClusterHealth, func() bool { return takesBackups(node) }
 	s.Save.Try, s.Report, s.ReportFailures = node.TryBackup, node.ReportUnloadable, node.ReportBackupFailures
 	if c.Continuous {
 		s.Continuous = node.Cluster
