@@ -88,6 +88,24 @@ func TestLeadershipReturnsToItsPlaceOnlyWhenThatAnswers(t *testing.T) {
 	})
 }
 
+// The node counts the former leader's outage only in a group that is not quiet.
+func TestNewLeaderIsNotQuietWhileItWaitsForTheFormerOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isAsked atomic.Bool
+		r := newLeader(t, map[engine.NodeID]service.ReplicaStatus{"b": running(5), "c": running(5)}, func(r *rig) {
+			r.cfg.MayLead = func(id engine.NodeID) bool { return id == "b" }
+			r.cfg.FreshPeerState = func(ctx context.Context, _ engine.NodeID) (service.ReplicaStatus, bool) {
+				isAsked.Store(true)
+				<-ctx.Done()
+				return service.ReplicaStatus{}, false
+			}
+		})
+		if synctest.Wait(); !isAsked.Load() || r.g.Quiet() {
+			t.Errorf("has asked: %t; is quiet: %t", isAsked.Load(), r.g.Quiet())
+		}
+	})
+}
+
 func TestFailedLeadershipTransferIsRetried(t *testing.T) {
 	for name, err := range map[string]error{"with an error": errors.New("no"), "silently": nil} {
 		t.Run(name, func(t *testing.T) {

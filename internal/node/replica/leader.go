@@ -156,6 +156,9 @@ func (loop *leaderLoop) run(ctx context.Context) {
 		if s, l := loop.current(); l == nil {
 			loop.quiet.Store(true)
 		} else {
+			if time.Since(l.busyAt) <= quietAfter { // a term's first round may wait for the former leader
+				loop.quiet.Store(false)
+			}
 			pause := l.round(ctx, &s)
 			loop.quiet.Store(pause == quietEvery)
 			timer.Reset(untilNext(pause))
