@@ -125,6 +125,7 @@ func (y *year) measure() map[endurance.Gauge]float64 {
 	const (
 		groupMiB       = 100e6 / (1 << 20) // docs/operating/sizing.md
 		cachesMiB      = 170               // the same page, for one replica; an hour does not fill them
+		lightMiB       = 10                // the same page, for a small group, whose log grows throughout the hour
 		fewMiB, fewFDs = 32, 32            // below these, one garbage collection or connection is more than the permitted growth
 	)
 	usage := map[endurance.Gauge]float64{}
@@ -141,7 +142,7 @@ func (y *year) measure() map[endurance.Gauge]float64 {
 	for _, s := range y.servers {
 		family := footprint.Family(s.PID())
 		node, plugins, disk := family[:1], family[1:], footprint.DiskMiB(filepath.Join(y.dir, s.name))
-		noteProcesses("node", cachesMiB, node)
+		noteProcesses("node", cachesMiB+smallGroups*lightMiB, node)
 		allPlugins = append(allPlugins, plugins...)
 		ofSmallGroups := 0.0 // their allowances together would hide any growth of the rest
 		for _, g := range health.Groups {
