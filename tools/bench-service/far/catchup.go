@@ -18,6 +18,8 @@ import (
 const (
 	missedValues = 10_000
 	missedSize   = 4096
+	// raft packs commands that arrive together, so it takes bytes, not commands, to push older entries out of its log.
+	fillerValues, fillerSize = 512, 32 << 10
 	// transferBegun is more than a follower gets before the transfer: handshakes, gossip, heartbeats.
 	transferBegun = 128 << 10
 )
@@ -91,12 +93,12 @@ func (c *cluster) leaveBehind(ctx context.Context, trim bool) (uint64, error) {
 }
 
 // trimBeyond takes snapshots until the leader's log begins after a position. The engines keep some
-// entries before a snapshot, so it writes small ones in between, which hardly add to the state.
+// of the log before a snapshot, so it overwrites one key in between, which hardly adds to the state.
 func (c *cluster) trimBeyond(ctx context.Context, position uint64) error {
 	leader := c.system.(*diarchySystem).rpc(c.leader)
-	small := store.Store{Put: func(ctx context.Context, _ string, value []byte) error { return c.store.Put(ctx, "small", value) }}
+	filler := store.Store{Put: func(ctx context.Context, _ string, value []byte) error { return c.store.Put(ctx, "filler", value) }}
 	return await(ctx, 0, func(ctx context.Context) error {
-		if err := small.Fill(ctx, 512, func() []byte { return nil }); err != nil {
+		if err := filler.Fill(ctx, fillerValues, func() []byte { return make([]byte, fillerSize) }); err != nil {
 			return err
 		}
 		if _, err := leader.TakeSnapshot(ctx, &pb.TakeSnapshotRequest{Group: group}); err != nil {
