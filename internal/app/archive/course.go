@@ -252,7 +252,7 @@ func (s *shipper) putSignposts(ctx context.Context, c *course) error {
 	}
 	s.owesSignposts = false // one attempt: a bucket may refuse a second
 	for _, l := range c.company.rivals(c.Line, c.end.Number) {
-		if err := l.putMark(ctx, l.key(logDir+signpost+c.Tag())); err != nil {
+		if err := l.PutMark(ctx, l.key(logDir+signpost+c.Tag())); err != nil {
 			return err
 		}
 	}

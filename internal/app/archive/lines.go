@@ -291,7 +291,7 @@ func choose(ctx context.Context, c Cluster, lines []Line, marks progress, choice
 
 // turn leaves a line that is kept, and keeps one that is left.
 func (l Line) turn(ctx context.Context) error {
-	return l.putMark(ctx, l.Archive.key(groupsDir+l.choice(l.choices+1)))
+	return l.PutMark(ctx, l.Archive.key(groupsDir+l.choice(l.choices+1)))
 }
 
 // ErrLeft means that an operator has chosen another cluster in place of this one.

@@ -116,8 +116,8 @@ func (a Archive) put(ctx context.Context, secret bool, write func(io.Writer) (ke
 	return d.Commit(ctx, key)
 }
 
-// putMark stores an object whose name says everything.
-func (a Archive) putMark(ctx context.Context, key string) error {
+// PutMark stores an object whose name says everything.
+func (a Archive) PutMark(ctx context.Context, key string) error {
 	_, err := a.put(ctx, false, func(to io.Writer) (string, error) {
 		_, err := fmt.Fprintln(to, path.Base(key)) // the library for S3 sends an empty object without a length, which some servers refuse
 		return key, err

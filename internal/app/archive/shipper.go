@@ -264,7 +264,7 @@ func (c *course) note(ctx context.Context, n note) error {
 	if n.at < c.noted() || slices.Contains(c.notes, n) {
 		return nil
 	}
-	err := c.putMark(ctx, c.key(statesDir+n.name()))
+	err := c.PutMark(ctx, c.key(statesDir+n.name()))
 	if err == nil {
 		c.notes = lastNotes(append(c.notes, n))
 	}

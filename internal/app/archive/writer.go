@@ -217,7 +217,7 @@ func (w *Writer) checkShared(ctx context.Context, a admission) (refusal, _ error
 		if a.refusal == nil { // it has had the mark
 			return nil, ErrReplaced
 		}
-		if err := a.putMark(ctx, a.key(nodesDir+string(self))); err != nil {
+		if err := a.PutMark(ctx, a.key(nodesDir+string(self))); err != nil {
 			return nil, err
 		}
 		marked[self] = true

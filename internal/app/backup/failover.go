@@ -12,7 +12,7 @@ import (
 
 // The old site of a failover may still reach the store. Its backups would be the newest, so that a restore takes them, and
 // both sites would prune the new site's. A continuous backup shows the failover by its lines. Without one, a cluster
-// whose system group was recovered leaves an empty object, named after its tag and that group's incarnation:
+// whose system group was recovered leaves a mark, named after its tag and that group's incarnation:
 //
 //	recoveries/1a2b3c4d/65537
 const recoveriesDir = "recoveries/"
@@ -44,7 +44,7 @@ func (s *Schedule) compareRecoveries(ctx context.Context) error {
 	case err != nil:
 		return err
 	case precedes(latest, own):
-		return putEmpty(ctx, store, fmt.Sprint(folder, own))
+		return archive.Archive{Store: store}.PutMark(ctx, fmt.Sprint(folder, own))
 	case !precedes(own, latest):
 		return nil
 	}
@@ -66,14 +66,4 @@ func latestRecovery(ctx context.Context, store Objects, folder string) (latest u
 		}
 	}
 	return latest, nil
-}
-
-func putEmpty(ctx context.Context, store Objects, key string) error {
-	draft, err := store.Create(ctx, false)
-	if err != nil {
-		return err
-	}
-	defer draft.Discard()
-	_, err = draft.Commit(ctx, key)
-	return err
 }
